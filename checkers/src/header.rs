@@ -106,6 +106,9 @@ pub struct Header {
     /// Properties that the user required instead of `promises`, each `always`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<Vec<String>>,
+    /// Those in `require` that the user did not name, and that need not be tested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub implied: Vec<String>,
     /// The form of FIFO order that the user required; strict if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fifo_gaps: Option<FifoGaps>,
@@ -163,13 +166,18 @@ impl Header {
     /// Adds these options to the header, so that later checks of the history use them too.
     #[must_use]
     pub fn judged_by(self, options: &Options) -> Header {
-        let Options { require, fifo_gaps, availability_ppm } = options.clone();
-        Header { require, fifo_gaps: fifo_gaps.or(self.fifo_gaps), availability_ppm, ..self }
+        let Options { require, implied, fifo_gaps, availability_ppm } = options.clone();
+        Header { require, implied, fifo_gaps: fifo_gaps.or(self.fifo_gaps), availability_ppm, ..self }
     }
 
     /// The options that this header asks for.
     pub fn options(&self) -> Options {
-        Options { require: self.require.clone(), fifo_gaps: self.fifo_gaps, availability_ppm: self.availability_ppm }
+        Options {
+            require: self.require.clone(),
+            implied: self.implied.clone(),
+            fifo_gaps: self.fifo_gaps,
+            availability_ppm: self.availability_ppm,
+        }
     }
 
     /// The same header with its checksum, ready to be written.

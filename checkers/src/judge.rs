@@ -79,6 +79,8 @@ pub struct Judge {
     header: Option<Header>,
     /// The properties that the system promises, each with the condition under which it does.
     promises: BTreeMap<String, Condition>,
+    /// The promises that the user has required by name. The run has to test them.
+    required: Vec<String>,
     fifo_gaps: FifoGaps,
     /// The share of requests that have to succeed, in millionths.
     availability_ppm: u32,
@@ -172,6 +174,7 @@ impl Judge {
             custom_checker: header.as_ref().and_then(|header| header.checker.clone()).map(CustomChecker::new),
             header,
             promises,
+            required: options.named().cloned().collect(),
             fifo_gaps,
             availability_ppm: options.availability_ppm.unwrap_or(ALL_PPM),
             requests: Availability::default(),

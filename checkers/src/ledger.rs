@@ -177,6 +177,8 @@ pub(crate) struct Ledger {
     pub has_circular_reports: bool,
     /// A node that installed a snapshot of deliveries that no node reported, if any.
     pub node_with_unknown_snapshot: Option<Node>,
+    /// The first node that may have crashed without a fault that explains it, and what it did.
+    pub suspected_crash: Option<(Node, String)>,
     /// Whether a node reported a broadcast after the judge had classified it as one that reports none. The order that
     /// was assumed for its messages is then unreliable.
     pub has_late_reporter: bool,
@@ -235,6 +237,7 @@ impl Ledger {
             initially: None,
             has_circular_reports: false,
             node_with_unknown_snapshot: None,
+            suspected_crash: None,
             has_late_reporter: false,
             reporters: 0,
             streams: Streams::default(),

@@ -83,6 +83,7 @@ pub mod steps;
 mod sums;
 pub mod table;
 mod tally;
+pub mod tested;
 mod text;
 mod unknown;
 pub mod verdict;

@@ -32,6 +32,10 @@ pub const DEMAND: &str = "demand";
 /// The `f` of the nemesis's note that a long fault-free period has ended.
 pub const FAULT_FREE: &str = "fault-free";
 
+/// What a user can do about a buffered log.
+pub(crate) const FLUSH_HINT: &str =
+    "flush each line and set `flushed = true`, or for a logger on a timer, `flushed = \"1s\"`";
+
 /// When a program writes its lines. The later variants prove less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -116,6 +120,12 @@ pub struct Summary {
     /// By node, in a run that has monitored its logs: when its programs write their lines.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub flushing: BTreeMap<String, Flushing>,
+    /// By node that buffers its lines: how long it holds one back at most, in us, if its description says so.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub flush_delays_us: BTreeMap<String, u64>,
+    /// By node: whether it acknowledges a message before it logs it, if its description says so.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub acknowledges_first: BTreeMap<String, bool>,
 }
 
 impl Summary {

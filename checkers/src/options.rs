@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 pub struct Options {
     /// Properties to judge instead of the header's promises, each `always`. All others are only classified.
     pub require: Option<Vec<String>>,
+    /// Those in `require` that a command has added by itself. Unlike the others, they need not be tested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub implied: Vec<String>,
     /// Whether FIFO order allows a node to skip a message.
     pub fifo_gaps: Option<FifoGaps>,
     /// The share of requests that have to succeed if `availability` is required, in millionths; all if absent.
@@ -20,10 +23,16 @@ impl Options {
         *self == Self::default()
     }
 
+    /// The properties that the user has required by name.
+    pub fn named(&self) -> impl Iterator<Item = &String> {
+        self.require.iter().flatten().filter(|name| !self.implied.contains(name))
+    }
+
     /// These options, with missing ones taken from `others`.
     #[must_use]
     pub fn or(self, others: Options) -> Options {
         Options {
+            implied: if self.require.is_some() { self.implied } else { others.implied },
             require: self.require.or(others.require),
             fifo_gaps: self.fifo_gaps.or(others.fifo_gaps),
             availability_ppm: self.availability_ppm.or(others.availability_ppm),

@@ -9,9 +9,9 @@ use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::Logs;
 use crate::ledger::logs::absence::Absences;
 use crate::ledger::logs::estimates::backlogs::Backlog;
-use crate::ledger::logs::{BROADCAST, Logs};
 use crate::ledger::messages::{Id, MessageFlag};
 pub(crate) use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub(crate) use crate::ledger::requests::RecordedRequest;
@@ -144,8 +144,8 @@ pub(crate) struct Finding {
     pub exercised: u64,
     /// What else the verdict has to say about the property.
     pub note: Option<Note>,
-    /// A caveat for a property that held: it stays valid, but is shown as not proven.
-    pub unproven: Option<String>,
+    /// Why the run has not tested the property, whatever `exercised` says.
+    pub untested: Option<String>,
     /// Whether missing deliveries had to be excused. The history then proves no model of broadcast.
     pub has_excused_loss: bool,
     /// The number and total size of the gaps that violate strict FIFO order.
@@ -179,7 +179,7 @@ impl Finding {
             unknown: None,
             exercised,
             note: None,
-            unproven: None,
+            untested: None,
             has_excused_loss: false,
             gaps: Gaps::default(),
         }
@@ -212,13 +212,20 @@ impl Finding {
         self.note = other.note.or(self.note);
         self.has_excused_loss |= other.has_excused_loss;
         self.exercised += other.exercised;
-        self.unknown_if_held(other.unknown).unproven_if_held(other.unproven)
+        self.unknown_if_held(other.unknown).untested_if_held(other.untested)
     }
 
     /// Makes the result unknown for this cause if there is no violation. A violation still counts. An earlier cause
-    /// wins.
+    /// wins, except over a doubt, which must not pass for a gap or for a busy host.
     pub(crate) fn unknown_if_held(self, cause: Option<impl Into<Unknown>>) -> Finding {
-        Finding { unknown: self.unknown.or(cause.map(Into::into)), ..self }
+        let causes = self.unknown.into_iter().chain(cause.map(Into::into));
+        let unknown = causes.min_by_key(|cause| !matches!(cause.kind, UnknownKind::Doubt | UnknownKind::CheckerError));
+        Finding { unknown, ..self }
+    }
+
+    /// Puts the property in doubt, if there is no violation: something looks like one, and only a guess excuses it.
+    pub(crate) fn in_doubt_if_held(self, evidence: Option<String>) -> Finding {
+        self.unknown_if_held(evidence.map(|why| UnknownKind::Doubt.because(why)))
     }
 
     /// Makes the result unknown for this cause if there are violations, which it puts in doubt. An earlier cause wins.
@@ -226,9 +233,9 @@ impl Finding {
         Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
     }
 
-    /// Marks the property as not proven for this cause if it holds. It stays valid. An earlier cause wins.
-    pub(crate) fn unproven_if_held(self, cause: Option<String>) -> Finding {
-        Finding { unproven: self.unproven.or(cause), ..self }
+    /// Makes the property untested for this cause, if there is no violation. An earlier cause wins.
+    pub(crate) fn untested_if_held(self, cause: Option<String>) -> Finding {
+        Finding { untested: self.untested.or(cause), ..self }
     }
 
     /// Adds notes on what was not judged, which the verdict shows if the property held.
@@ -244,13 +251,9 @@ impl Finding {
 
     /// Adds the deliveries that logs lack without proving a violation.
     pub(crate) fn with_absences(mut self, absences: &Absences, logs: &Logs) -> Finding {
-        let losses = absences.excused_losses();
-        self.has_excused_loss |= losses.is_some();
-
-        // An adapter reports acknowledgements, so what a crashed sender had not acknowledged was never owed.
-        let is_from_logs = logs.has_deliveries || logs.declares(BROADCAST);
-        let finding = if is_from_logs { self.unproven_if_held(losses) } else { self.with_notes([losses]) };
-        finding.unknown_if_held(absences.unknown(logs)).with_notes([absences.in_flight()])
+        self.has_excused_loss |= absences.has_loss();
+        let finding = self.in_doubt_if_held(absences.doubt(logs)).unknown_if_held(absences.unknown(logs));
+        finding.with_notes([absences.excused_losses(), absences.in_flight()])
     }
 }
 

@@ -8,11 +8,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::text::listed;
+
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 
 /// Starts the sentence of a run that tested too little.
-const HARDLY_TESTED: &str = "the run was hardly tested";
+const TOO_LITTLE: &str = "the run tested too little";
 
 /// One reason why a run is inconclusive, or has nothing to judge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +71,20 @@ pub enum Reason {
         /// Which events are missing.
         why: String,
     },
+    /// Nothing could have violated promises that had to be tested.
+    Untested {
+        /// The properties' names.
+        properties: Vec<String>,
+        /// What the history lacks.
+        why: String,
+    },
+    /// Something looks like a violation, and only a guess could excuse it. A busy host is not the cause.
+    InDoubt {
+        /// The property's name.
+        property: String,
+        /// The evidence, and what would decide it.
+        why: String,
+    },
     /// The history ends early, or the run was interrupted.
     CutShort {
         /// How the history ended.
@@ -89,6 +105,29 @@ pub enum Reason {
     },
 }
 
+impl Reason {
+    /// Whether the run only tested too little, so that another one can make up for it. Otherwise it may hide a
+    /// violation.
+    pub fn is_gap(&self) -> bool {
+        match self {
+            Self::NothingHappened { .. }
+            | Self::TooFewAnswers { .. }
+            | Self::NoFaultHadEffect { .. }
+            | Self::NoEffect { .. }
+            | Self::FaultsMissedTests { .. }
+            | Self::HiddenByFaults { .. }
+            | Self::NoEvents { .. }
+            | Self::Untested { .. } => true,
+            Self::NeverStarted { .. }
+            | Self::WrongSetUp { .. }
+            | Self::InDoubt { .. }
+            | Self::CutShort { .. }
+            | Self::Unresolved { .. }
+            | Self::Unknown { .. } => false,
+        }
+    }
+}
+
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -97,13 +136,18 @@ impl fmt::Display for Reason {
             | Self::NothingHappened { why }
             | Self::CutShort { why }
             | Self::Unresolved { why } => f.write_str(why),
-            Self::TooFewAnswers { why } | Self::FaultsMissedTests { why } => write!(f, "{HARDLY_TESTED}: {why}"),
-            Self::NoFaultHadEffect { why } => write!(f, "{HARDLY_TESTED}: no fault of the plan had an effect ({why})"),
+            Self::TooFewAnswers { why } | Self::FaultsMissedTests { why } => write!(f, "{TOO_LITTLE}: {why}"),
+            Self::NoFaultHadEffect { why } => write!(f, "{TOO_LITTLE}: no fault of the plan had an effect ({why})"),
             Self::NoEffect { fault, why } if why.is_empty() => write!(f, "`{fault}` was requested but had no effect"),
             Self::NoEffect { fault, why } => write!(f, "`{fault}` was requested but had no effect ({why})"),
-            Self::HiddenByFaults { property, why } => write!(f, "{HARDLY_TESTED}: {property} is unknown: {why}"),
+            Self::HiddenByFaults { property, why } => write!(f, "{TOO_LITTLE}: {property} is unknown: {why}"),
             Self::NoEvents { property, why } | Self::Unknown { property, why } => {
                 write!(f, "{property} is unknown: {why}")
+            }
+            Self::InDoubt { property, why } => write!(f, "{property} is in doubt: {why}"),
+            Self::Untested { properties, why } => {
+                let verb = if properties.len() == 1 { "is" } else { "are" };
+                write!(f, "{} {verb} untested: {why}", listed(properties.clone()))
             }
         }
     }

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// A program that exits within this time after it has logged an error has died of it, in ns.
+pub const FATAL_WITHIN_NS: u64 = 3_000_000_000;
+
 /// The signals of a crash, by their numbers on Linux.
 const CRASH_SIGNALS: [(i32, &str); 7] =
     [(4, "SIGILL"), (5, "SIGTRAP"), (6, "SIGABRT"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV"), (31, "SIGSYS")];

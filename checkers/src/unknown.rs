@@ -23,6 +23,8 @@ pub(crate) enum UnknownKind {
     FaultsMissedTests,
     /// The checker failed, or can't read a reply. Neither load nor an outage explains that.
     CheckerError,
+    /// Something looks like a violation, and only a guess could excuse it.
+    Doubt,
     /// Any other cause. It may hide a violation.
     Other,
 }

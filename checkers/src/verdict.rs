@@ -32,6 +32,20 @@ pub enum Judgement {
     Invalid,
 }
 
+/// What a run has shown about a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Status {
+    /// The witnesses prove a violation.
+    Violated,
+    /// The run may hide a violation. Other runs can't make up for that.
+    InDoubt,
+    /// The promise could have been violated, and was not.
+    Held,
+    /// Nothing could have violated the promise. Another run can make up for that.
+    Untested,
+}
+
 /// Whether the property counts for the run's outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -56,9 +70,12 @@ pub struct PropertyVerdict {
     pub standing: Standing,
     /// The judgement. It counts for the run if the standing is `Promised`.
     pub judgement: Judgement,
+    /// What the run has shown, if the property is promised. Verdicts that were stored before 0.9 lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<Status>,
     /// Why the judgement is `unknown`, or a caveat to another judgement, such as what had to be excused.
     pub reason: Option<String>,
-    /// How often the property could have failed; 0 is shown as "not exercised".
+    /// How often the property could have failed; 0 means that it is untested.
     pub exercised: u64,
     /// The total number of violations.
     pub violations: u64,
@@ -140,10 +157,10 @@ pub enum Outcome {
     Clean,
     /// A promised property was violated. This wins over everything else.
     Violation,
-    /// A promised property is unknown, the history is cut short, or a requested fault had no effect. Each reason is a
-    /// sentence; [`Verdict::reasons`] has them as values.
+    /// A promise is in doubt, a required one is untested, the history is cut short, or a requested fault had no effect.
+    /// Each reason is a sentence; [`Verdict::reasons`] has them as values.
     Inconclusive(Vec<String>),
-    /// Nothing to judge: no operation was acknowledged and nothing was delivered.
+    /// Nothing to judge: nothing happened, or no required promise was tested.
     Nothing(String),
 }
 
@@ -169,6 +186,12 @@ pub struct Verdict {
     /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
     #[serde(skip)]
     pub reasons: Vec<Reason>,
+    /// In a run with a violation: why it would not have been OK anyway. That matters if the violation is expected.
+    #[serde(skip)]
+    pub reasons_beside_violations: Vec<Reason>,
+    /// The faults that the user requested, each of which has to have an effect.
+    #[serde(skip)]
+    pub requested_faults: Vec<String>,
     /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
     #[serde(skip)]
     pub outages: Option<Vec<Outage>>,
@@ -225,13 +248,16 @@ pub struct DownNodes {
     pub back_since_ns: BTreeMap<String, u64>,
 }
 
-/// The beginning of the `reason` of a property that holds only because something was excused, or never demanded.
-pub(crate) const NOT_PROVEN: &str = "not proven: ";
-
 impl PropertyVerdict {
-    /// Why the property is not proven, if it holds only because something was excused, or never demanded.
-    pub fn unproven(&self) -> Option<&str> {
-        self.reason.as_deref().filter(|_| self.judgement == Judgement::Valid)?.strip_prefix(NOT_PROVEN)
+    /// Makes an untested promise stand for other runs, in which it held.
+    pub fn restate_as_held(&mut self, checks: u64, note: &str) {
+        self.standing = Standing::Promised;
+        self.judgement = Judgement::Valid;
+        self.status = Some(Status::Held);
+        self.exercised = checks;
+        self.reason = Some(note.to_owned());
+        self.violations = 0;
+        self.witnesses.clear();
     }
 }
 

@@ -28,7 +28,6 @@ pub use crate::run::lateness::Lateness;
 pub use crate::run::node_output::{Answer, NodeOutput, Reply};
 pub use crate::run::recorder::Recorder;
 pub use crate::runner::engine::outcome::RunOutcome;
-pub use crate::runner::engine::tally::Tolerance;
 pub use crate::runner::generator::{drawn, fresh_seed, storm, varied};
 pub use crate::runner::planted_bugs::{GuidedTrials, violates};
 pub use crate::runner::trial::{Trials, first_failure};

@@ -295,7 +295,7 @@ fn a_shard_that_gets_nothing_is_not_green() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
     let ended = temblor.run("campaign mixed.toml --runs 2 --shard 3/3").expect(4);
-    assert!(ended.out_has("NOTHING RAN: 0 of 0 runs; no run finished"), "{}", ended.out);
+    assert!(ended.out_has("NOTHING TO JUDGE: 0 of 0 runs; no run finished"), "{}", ended.out);
 }
 
 #[apply(trial!)]

@@ -53,7 +53,7 @@ fn on_real_processes_every_cell_is_a_run_that_can_be_checked() {
 fn a_cell_in_which_nothing_happens_is_not_green() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms eager-uniform --executor sim --time-limit 1us").expect(3);
-    assert!(ended.out.contains("\neager-uniform  held           hardly tested"), "{}", ended.out);
+    assert!(ended.out_has("untested: eager-uniform under partition"), "{}", ended.out);
     assert!(ended.out.contains("INCONCLUSIVE: "), "{}", ended.out);
 }
 

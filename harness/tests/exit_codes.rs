@@ -92,7 +92,7 @@ fn a_run_that_is_clean_is_0() {
         files: results/RUN
     "#]],
     );
-    assert!(ended.out_has("OK: every promised property held"), "{}", ended.out);
+    assert!(ended.out_has("OK: every tested promise held"), "{}", ended.out);
     check(&temblor, "explain", 0, expect![[""]]);
 }
 
@@ -168,7 +168,7 @@ fn histories_are_judged_by_what_they_show() {
 }
 
 #[apply(trial!)]
-fn the_worst_of_several_histories_wins() {
+fn the_worst_of_several_histories_wins_unless_it_only_lacks_evidence() {
     let temblor = histories();
     let names = ["clean", "inconclusive", "nothing", "garbage", "violation"];
     let codes = [0, 3, 4, 5, 1];
@@ -176,7 +176,9 @@ fn the_worst_of_several_histories_wins() {
         for better in 0..=worse {
             let (a, b) = (names[better], names[worse]);
             for words in [format!("check {a}.jsonl {b}.jsonl"), format!("check {b}.jsonl {a}.jsonl")] {
-                assert_eq!(temblor.run(&words).code, Some(codes[worse]), "{words}");
+                // Another history of the system makes up for an empty one.
+                let code = codes[if b == "nothing" { better } else { worse }];
+                assert_eq!(temblor.run(&words).code, Some(code), "{words}");
             }
         }
     }
@@ -317,25 +319,19 @@ fn a_node_that_cannot_be_started_is_5() {
 }
 
 #[apply(trial!)]
-fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
+fn good_runs_make_up_for_those_that_tested_little() {
     let temblor = Temblor::new();
     let run = "run zab --nemesis all --time-limit 5s --nodes 3 -w burst --burst-size 40 -x sim";
     let last_line = |words: &str, code| {
         let out = temblor.run(words).expect(code).out;
         out.rsplit("\n\n").next().unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
     };
-    // Seeds 700117 and 700123 get hardly any answer, and 700147 none.
-    for first in [700_108, 700_140] {
-        let line = last_line(&format!("{run} --seed {first} --runs 10"), 0);
-        assert_eq!(line, "10 of 10 runs, 0 with a violation, 1 hardly tested");
-    }
-    expect![
-        "10 of 10 runs, 0 with a violation, 2 hardly tested; inconclusive, because more than 1 in 10 were hardly tested"
-    ]
-    .assert_eq(&last_line(&format!("{run} --seed 700115 --runs 10"), 3));
+    // Seeds 700117 and 700123 get hardly any answer.
+    let line = last_line(&format!("{run} --seed 700115 --runs 10"), 0);
+    assert_eq!(line, "OK: 10 of 10 runs, 0 with a violation, 2 untested");
     temblor.write("plan.json", PLAN);
     let line = last_line("run best-effort --plan plan.json -x sim --runs 2", 3);
-    assert!(line.ends_with("because `partition` never had an effect"), "{line}");
+    assert!(line.ends_with("no run tested enough for a verdict") && line.contains("`partition` never had"), "{line}");
 }
 
 #[apply(trial!)]

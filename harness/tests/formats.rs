@@ -239,7 +239,10 @@ fn a_plan_does_not_know_of_the_bug() {
         let print = || temblor.run(&format!("plan {algorithm} {wishes} -x sim")).expect(0).out;
         let printed = plans.entry(algorithm.to_owned()).or_insert_with(print);
         temblor.run(&format!("run {algorithm} --bug {name} {wishes} -x sim --out {name} --json"));
-        assert_eq!(temblor.read(&format!("{name}/latest/plan.json")), *printed, "{name}");
+        // Further plans may have followed, in folders whose names sort later.
+        let runs = std::fs::read_dir(temblor.file(name)).unwrap();
+        let first = runs.map(|run| run.unwrap().path()).filter(|run| run.is_dir()).min().unwrap();
+        assert_eq!(std::fs::read_to_string(first.join("plan.json")).unwrap(), *printed, "{name}");
         let header = &temblor.json_lines(&format!("{name}/latest/history.jsonl"))[0];
         assert!(!header.to_string().contains(name), "the judge does not know of the bug either");
     }

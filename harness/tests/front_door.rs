@@ -78,8 +78,8 @@ fn a_run_shows_its_first_violation_and_names_the_others() {
 #[apply(trial!)]
 fn beside_a_violation_the_promises_with_nothing_to_check_share_a_line() {
     let brief = Temblor::new().run("run raft --bug votes-twice --plan votes-twice -x sim").expect(1).out;
-    assert_eq!(brief.matches("not exercised").count(), 1, "{brief}");
-    assert!(brief.contains("  -   not exercised: no-duplication, agreement,"), "{brief}");
+    assert_eq!(brief.matches("untested").count(), 1, "{brief}");
+    assert!(brief.contains("  -   untested: no-duplication, agreement,"), "{brief}");
     assert!(brief.contains("  ok  validity, no-creation,"), "{brief}");
 }
 

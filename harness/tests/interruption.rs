@@ -154,14 +154,14 @@ fn the_second_interrupt_ends_the_run_at_once() {
 }
 
 #[apply(trial!)]
-fn a_harness_that_is_stopped_goes_on_and_proves_nothing() {
+fn a_run_whose_harness_was_stopped_is_repeated() {
     let temblor = Temblor::new();
     // The run goes on to its end, which must not come before the signal.
     let words = "run fifo --nodes 3 --nemesis none --seed 4 --time-limit 5s";
     let running = started(&temblor, words, (DELIVER, 20));
     kill(controller(&temblor), Signal::SIGSTOP).expect("the controller is there");
-    let ended = running.end().expect(3);
-    assert!(ended.out_has("something suspended the harness"), "{}", ended.out);
+    let ended = running.end().expect(0);
+    assert!(ended.err.contains("the host was late, so it ran again"), "{}", ended.err);
 }
 
 /// A campaign of one run, whose first attempts are suspended.

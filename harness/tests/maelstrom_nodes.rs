@@ -166,7 +166,7 @@ fn alone() {
     assert!(temblor.read("results/latest/history.jsonl").contains(r#""incarnation":2"#));
     let ended = temblor.run_in_time(&store("-w unique-ids --nodes 1 --nemesis partition", "good"), 0);
     says(&ended, "--nemesis partition has no effect");
-    says(&ended, "no fault was injected");
+    says(&ended, "no faults were tested");
 }
 
 fn bad_envelopes() {
@@ -204,8 +204,8 @@ fn overruled() {
 fn like_run() {
     let temblor = Temblor::new();
     let ended = temblor.run("test fifo -x sim --runs 2").expect(0);
-    assert!(ended.out.lines().last().is_some_and(|line| line.contains("no fault was injected")), "{}", ended.out);
+    assert!(ended.out.lines().last().is_some_and(|line| line.contains("no faults were tested")), "{}", ended.out);
     assert_eq!(temblor.run("test -w echo -x sim --test-count 2 --json").expect(0).verdicts().len(), 2);
     let ended = temblor.run("test fifo -x sim --bug ignores-numbers --plan ignores-numbers").expect(1);
-    assert!(!ended.out_has("no fault was injected"), "{}", ended.out);
+    assert!(!ended.out_has("no faults were tested"), "{}", ended.out);
 }

@@ -109,7 +109,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::needing(&needs("mosquitto"), "mosquitto works with the paho of Ubuntu 22.04", old_paho),
         Trial::needing(&needs("mosquitto"), "mosquitto names its version if it fails to start", failed_start),
         Trial::needing(&needs("mosquitto"), "mosquitto gets no broadcast before all have subscribed", subscribes_late),
-        Trial::needing(&needs("mosquitto"), "mosquitto is hardly tested without broadcasts", subscribes_after_the_heal),
+        Trial::needing(&needs("mosquitto"), "mosquitto is untested without broadcasts", subscribes_after_the_heal),
         Trial::needing(&needs("mosquitto"), "mosquitto is not fixed because its broadcasts wait", fixed_by_waiting),
         Trial::needing(&needs("corosync"), "corosync keeps its order under faults, without agreement", keeps_order),
         Trial::needing(
@@ -201,7 +201,7 @@ fn subscribes_after_the_heal() {
     let temblor = Temblor::new();
     kill_at_first_start(&temblor, "2s", None);
     let ended = temblor.run_in_time("run mosquitto --plan plan.json", 3);
-    assert_says(&ended, "hardly tested: the first start held back");
+    assert_says(&ended, "tested too little: the first start held back");
     assert_says(&ended, "because broadcasts wait until the first start is over");
 }
 
@@ -218,7 +218,7 @@ fn fixed_by_waiting() {
     temblor.write("regressions/mosquitto-validity.json", regression.to_string());
 
     let ended = temblor.run("regressions verify --close --new-plans 0").expect(3);
-    assert_says(&ended, "unclear: it could not be checked: its broadcasts waited for the first start");
+    assert_says(&ended, "unclear: its runs were inconclusive: its broadcasts waited for the first start");
 }
 
 fn cut_off() {

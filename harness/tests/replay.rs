@@ -59,7 +59,7 @@ fn of_several_runs_each_takes_a_line_and_the_first_violation_is_shown_whole() {
     let temblor = Temblor::new();
     let out = temblor.run("run fifo --bug skips-gap -x sim --seed 1 --runs 6 --keep-going").expect(1).out;
     assert_eq!(out.lines().filter(|line| line.starts_with("seed ")).count(), 6, "{out}");
-    assert!(out.contains("\n6 of 6 runs, ") && out.matches("\nFAIL  fifo-order ").count() == 1, "{out}");
+    assert!(out.contains("\nVIOLATION: 6 of 6 runs, ") && out.matches("\nFAIL  fifo-order ").count() == 1, "{out}");
     let out = temblor.run("run fifo -x sim --seed 1 --runs 2").expect(0).out;
     assert!(out.starts_with("seed 1: OK, ") && out.lines().count() == 4, "{out}");
 }
@@ -76,7 +76,7 @@ fn what_a_run_was_asked_to_be_judged_by_every_later_verb_judges_it_by() {
     assert!(replayed.code == Some(1) && replayed.out.starts_with("identical"), "{}", replayed.out);
     assert!(temblor.run("shrink results/latest").out.starts_with("shrunk: "));
     // An explicit choice takes precedence.
-    assert_eq!(temblor.run("check results/latest --require fifo-order").code, Some(0));
+    assert_eq!(temblor.run("check results/latest --require no-creation").code, Some(0));
 }
 
 #[apply(trial!)]

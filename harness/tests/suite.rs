@@ -24,6 +24,7 @@ mod diff;
 mod disks;
 mod doctor;
 mod encodings;
+mod evidence;
 mod exit_codes;
 mod explain;
 mod exports;

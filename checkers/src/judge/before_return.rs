@@ -10,14 +10,15 @@ use super::outcome::JudgedProperty;
 use super::{Judge, node_in};
 use crate::ledger::Ledger;
 use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
-use crate::logs::Summary;
+use crate::logs::{FLUSH_HINT, Summary};
 use crate::op::{Names, Node, Op};
 use crate::options::Options;
 use crate::proof::Proof;
 use crate::property::RunEnd;
 use crate::reason::Reason;
 use crate::table::{CHECKERS, Checker};
-use crate::verdict::{Judgement, NOT_PROVEN, Standing};
+use crate::unknown::UnknownKind;
+use crate::verdict::{Judgement, Standing};
 
 /// The `f` of the op at which the nodes come back.
 pub(super) const RETURN: &str = "return";
@@ -109,7 +110,7 @@ impl Judge {
         earlier.ledger.logs.summary = Summary { settled: false, ..logs.summary.clone() };
         earlier.ledger.logs.has_summary = logs.has_summary;
         if let (Some(monitor), Some(final_monitor)) = (&mut earlier.ledger.logs.monitor, &logs.monitor) {
-            monitor.flushing.clone_from(&final_monitor.flushing);
+            monitor.habits.clone_from(&final_monitor.habits);
         }
         earlier.drained(RunEnd::Drained, &value, names);
         earlier.ledger.transactions.close();
@@ -125,7 +126,7 @@ impl Judge {
                 let mut finding = group_findings.finish_and_judge(checker, state, evidence);
                 if counts_after_return(&finding, checker, logs) {
                     if is_parsed_from_logs(checker, logs) {
-                        excuse_late_lines(&mut finding, &self.ledger);
+                        doubt_late_lines(&mut finding, &self.ledger);
                     }
                     findings.push(finding);
                 }
@@ -171,10 +172,6 @@ impl FindingsBeforeReturn {
                     *later = earlier;
                 }
                 (Judgement::Invalid, _) | (Judgement::Unknown, Judgement::Valid) => *later = earlier,
-                // An earlier result is only valid here if it is not proven. Carry that caveat over.
-                (Judgement::Valid, Judgement::Valid) if later.verdict.unproven().is_none() => {
-                    later.verdict.reason = earlier.verdict.reason;
-                }
                 _ => {}
             }
         }
@@ -195,15 +192,17 @@ fn counts_after_return(finding: &JudgedProperty, checker: &Checker, logs: &Logs)
     }
 }
 
-/// Turns a violation into "not proven" if each of its proofs is about a buffered log, whose lines may have come too
-/// late.
-fn excuse_late_lines(finding: &mut JudgedProperty, ledger: &Ledger) {
+/// Turns a violation into a doubt if each of its proofs is about a buffered log, whose lines may have come too late.
+fn doubt_late_lines(finding: &mut JudgedProperty, ledger: &Ledger) {
     let is_buffered = |proof: &Proof| proof.nodes.iter().any(|node| ledger.is_buffered(*node));
     let Some(proof) = finding.proofs.first() else { return };
     if finding.proofs.iter().all(is_buffered) {
         let why = "before nodes returned, but a buffer may have delayed those lines";
-        finding.verdict.reason = Some(format!("{NOT_PROVEN}{} {why}", proof.sentence));
-        finding.verdict.judgement = Judgement::Valid;
+        finding.verdict.reason = Some(format!("{} {why} ({FLUSH_HINT})", proof.sentence));
+        finding.verdict.judgement = Judgement::Unknown;
+        finding.verdict.violations = 0;
+        finding.unknown = UnknownKind::Doubt;
+        finding.proofs.clear();
     }
 }
 

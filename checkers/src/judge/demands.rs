@@ -84,8 +84,8 @@ struct PeriodFindings {
     absences: Absences,
     /// Why the property is unknown, if it has no violation.
     unknown: Option<String>,
-    /// Why the property holds, but is not proven.
-    unproven: Option<String>,
+    /// A backlog that lasted for a whole period. Its messages are still owed later.
+    backlog: Option<String>,
 }
 
 /// Judges the fault-free periods, for each promised property. Empty if the run did not monitor its logs.
@@ -110,7 +110,7 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
             }
         }
         let untested = if property == "validity" { durability::describe_untested(&traffic) } else { None };
-        findings.insert(property, period_findings.into_finding(end).unproven_if_held(untested));
+        findings.insert(property, period_findings.into_finding(end).untested_if_held(untested));
     }
     findings
 }
@@ -285,8 +285,8 @@ impl Period {
 }
 
 impl PeriodFindings {
-    fn new(unproven: Option<String>) -> Self {
-        Self { tally: Tally::new(), absences: Absences::default(), unknown: None, unproven }
+    fn new(unknown: Option<String>) -> Self {
+        Self { tally: Tally::new(), absences: Absences::default(), unknown, backlog: None }
     }
 
     /// Counts a delivery that a period lacks. `proof` is only called if nothing excuses that.
@@ -303,14 +303,14 @@ impl PeriodFindings {
 
     /// Records that these receivers were excused in a period, because they were working through older messages.
     fn add_backlog(&mut self, names: impl FnOnce() -> String, period: &Period) {
-        self.unproven.get_or_insert_with(|| format!("{} did not clear a backlog {}", names(), period.describe()));
+        self.backlog.get_or_insert_with(|| format!("{} did not clear a backlog {}", names(), period.describe()));
     }
 
     fn into_finding(self, end: &HistoryEnd<'_>) -> Finding {
         Finding::of_safety(self.tally, 0)
             .unknown_if_violated(end.excuse_for_unmet_obligations())
             .unknown_if_held(self.unknown)
-            .unproven_if_held(self.unproven)
+            .with_notes([self.backlog])
             .with_absences(&self.absences, &end.ledger.logs)
     }
 }

@@ -121,9 +121,7 @@ impl Evidence<'_> {
                 finding.tally = finding.tally.map(|proof| self.with_sender(proof));
             }
             let redeliveries = if is_promised { self.redeliveries() } else { None };
-            finding = finding
-                .with_notes([self.assumed_publishers(), redeliveries])
-                .unproven_if_held(self.excused_skips(checker));
+            finding = finding.with_notes([self.assumed_publishers(), redeliveries, self.excused_skips(checker)]);
         }
         finding
     }

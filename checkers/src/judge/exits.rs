@@ -116,7 +116,9 @@ impl Judge {
             "after another of its daemons was killed"
         } else if self.ledger.members.has_left(node) {
             "while it was leaving"
-        } else if self.crashes_again(node) {
+        } else if is_segmentation_fault(status) {
+            "while it was joining"
+        } else if self.crashes_again(node, &description) {
             "again while it was joining"
         } else {
             return None;
@@ -145,9 +147,33 @@ impl Judge {
         Some(&state.disk_fault.as_ref()?.fault)
     }
 
-    /// Counts a crash of a joining node, and returns whether it is a further one. The first is tolerated, because some
-    /// systems abort to give up an attempt to join.
-    fn crashes_again(&mut self, node: Node) -> bool {
+    /// Handles a thread that has died of an exception which may be harmless, such as a timeout.
+    pub(super) fn dead_thread(&mut self, node: Node, value: &Value) {
+        let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
+        let may_be_outage = value["timeout"] == true && self.follows_fault();
+        if !may_be_outage && !self.excuses_forbidden_lines(node, &daemon) {
+            let line = quoted(value["line"].as_str().unwrap_or_default());
+            let advice = format!("if that is harmless, add `allowed = [{}]` to it", value["pattern"]);
+            self.ledger.suspected_crash.get_or_insert((node, format!("lost a thread of {daemon}: {line} ({advice})")));
+        }
+    }
+
+    /// Whether a fault is in force, or the system has not had its time to settle since one. Joins don't count.
+    fn follows_fault(&self) -> bool {
+        let settle_ns = self.header.as_ref().and_then(|header| header.settle_us).unwrap_or(0).saturating_mul(1_000);
+        let settle_ns = self.ledger.logs.monitor.as_ref().map_or(settle_ns, |monitor| monitor.settle_ns);
+        let mut faults = self.ledger.faults.all().filter(|fault| fault.kind != FaultKind::Join);
+        faults.any(|fault| fault.ended.is_none_or(|ended| ended.time.saturating_add(settle_ns) >= self.last.time))
+    }
+
+    /// Counts a crash of a joining node, and returns whether it is a further one. The first is tolerated if a fault
+    /// disturbed the join, because some systems abort to give up an attempt. Without a fault, it is a doubt.
+    fn crashes_again(&mut self, node: Node, description: &str) -> bool {
+        if !self.follows_fault() {
+            let what = format!("{description} while it was joining, although no fault disturbed the join");
+            self.ledger.suspected_crash.get_or_insert((node, what));
+        }
+
         let state = self.ledger.nodes.get_mut(node);
         // One crash may show in several lines and in the status, so count at most one for each start.
         if state.crashed_incarnation == Some(state.started) {
@@ -194,20 +220,24 @@ impl Judge {
         if let Some(fault) = self.io_error_without_excuse(node)
             && value["memory_error"] == true
         {
-            let what = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
-            return Some(ReportContent::Logged(what, lines, first_line));
+            let description = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
+            return Some(ReportContent::Logged { description, lines, first_line, is_implied: false });
         }
 
-        // A joining node may crash once, but not again.
+        // A joining node may crash once, but not again, and not of a memory error.
         let is_joining = members.is_changing(node) && !members.has_left(node);
-        if is_joining && value["crash"] == true && !self.has_reason_to_exit(node, &daemon) {
+        if is_joining
+            && value["crash"] == true
+            && value["memory_error"] != true
+            && !self.has_reason_to_exit(node, &daemon)
+        {
             let what = format!("crashed ({daemon}) again while it was joining: {}", lines.first()?);
-            return self.crashes_again(node).then_some(ReportContent::Misbehaved(Misbehaviour::Crash, what));
+            let is_again = self.crashes_again(node, &format!("crashed ({daemon}: {})", lines.first()?));
+            return is_again.then_some(ReportContent::Misbehaved(Misbehaviour::Crash, what));
         }
 
         // A reason to exit is no reason for a memory error, in a log as in a status.
-        let is_memory_error =
-            value["memory_error"] == true && !is_joining && self.ledger.nodes.get(node).disk_fault.is_none();
+        let is_memory_error = value["memory_error"] == true && self.ledger.nodes.get(node).disk_fault.is_none();
         if !is_memory_error && self.excuses_forbidden_lines(node, &daemon) {
             return None;
         }
@@ -215,7 +245,8 @@ impl Judge {
         // `crash` marks a line that also matches one of the user's forbidden patterns.
         let is_only_memory_error = value["memory_error"] == true && value["crash"] != true;
         let what = if is_only_memory_error { "a memory error" } else { "a forbidden line" };
-        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines, first_line))
+        let description = format!("has {what} in the log of {daemon}: {}", lines.first()?);
+        Some(ReportContent::Logged { description, lines, first_line, is_implied: value["implied"] == true })
     }
 
     /// Whether forbidden lines in this daemon's log are tolerated now.

@@ -112,7 +112,7 @@ fn conclude_run(
     if evidence.end.settle_us.is_some() {
         reasons.extend(judged.iter().find_map(unrecovered));
     }
-    match conclude(judged, &judge.counts, reasons.clone(), judge.is_temblor_run, evidence) {
+    match conclude(judged, &judge.counts, reasons.clone(), &judge.required, judge.is_temblor_run, evidence) {
         // The harness ended the run, on a busy host or at a limit of its own, so the lack of events proves nothing.
         Conclusion::Nothing(_) if judge.was_ended_by_harness => Conclusion::Inconclusive(reasons),
         conclusion => override_if_set_up_failed(conclusion, &judge.ledger),
@@ -186,25 +186,22 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
     let violated_before_return = findings_before_return.violated();
 
     // Judge the user's custom property first, then the built-in ones, and derive the run's outcome from all of them.
-    let (mut judged, conclusion, owed) = judge.with_evidence(processes, names, |evidence| {
-        let mut all = Vec::new();
-        if let Some(custom) = custom_checker {
-            let name = custom.checker.property.clone();
-            all.push(judge_property(
-                &name,
-                PropertyKind::Safety,
-                custom.finish(evidence.end),
-                evidence.header,
-                evidence.end,
-            ));
-        }
+    let (mut judged, conclusion, reasons_beside_violations, owed) = judge.with_evidence(processes, names, |evidence| {
+        let mut all = Vec::from_iter(custom_checker.map(|custom| judge_custom(custom, evidence)));
         for (checker, state) in CHECKERS.iter().zip(checkers) {
             all.push(group_findings.finish_and_judge(checker, state, evidence));
         }
         findings_before_return.merge_into(&mut all);
-        let conclusion = conclude_run(&judge, &all, reasons, evidence);
+        all.iter_mut().for_each(|judged| judged.verdict.status = judged.status(&judge.counts, &judge.ledger));
+
+        let conclusion = conclude_run(&judge, &all, reasons.clone(), evidence);
+        let mut beside_violations = Vec::new();
+        if matches!(conclusion, Conclusion::Violation) {
+            beside_violations = reasons;
+            beside_violations.extend(all.iter().filter_map(|judged| judged.reason(&judge.counts, &judge.ledger)));
+        }
         let owed = demands::owed(&all, evidence.end);
-        (all, conclusion, owed)
+        (all, conclusion, beside_violations, owed)
     });
     let (outcome, reasons) = conclusion.into_parts();
 
@@ -231,6 +228,7 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
     let order_form = judge.order_form();
     let Judge { header, ledger, counts, hold_back, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
+    let requested_faults = header.as_ref().map(|header| header.requested.clone()).unwrap_or_default();
     // The system's name in the verdict, such as `etcd (ext4 disks)`.
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
@@ -249,6 +247,8 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
         counts,
         statistics,
         reasons,
+        reasons_beside_violations,
+        requested_faults,
         outages,
         effects,
         // Only the history's reader knows this.
@@ -262,6 +262,11 @@ pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Fi
         dissent: None,
     };
     Findings { verdict, proofs, property_indexes, faults, search, members, members_so_far, custom_shape }
+}
+
+fn judge_custom(custom: CustomChecker, evidence: &Evidence<'_>) -> JudgedProperty {
+    let name = custom.checker.property.clone();
+    judge_property(&name, PropertyKind::Safety, custom.finish(evidence.end), evidence.header, evidence.end)
 }
 
 /// The members that get client requests.

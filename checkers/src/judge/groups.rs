@@ -196,7 +196,7 @@ impl GroupFindings {
                 finding = unused.qualify(finding);
             }
             if is_session_order {
-                finding = finding.unproven_if_held(filters.describe_mistake());
+                finding = finding.untested_if_held(filters.describe_mistake());
             }
             (property, Merged { finding, groups_with_notes })
         });
@@ -205,7 +205,7 @@ impl GroupFindings {
 
     /// Merges one group's finding into those of the earlier groups.
     fn add(&mut self, property: &'static str, finding: Finding) {
-        let groups_with_notes = u64::from(finding.note.is_some() || finding.unproven.is_some());
+        let groups_with_notes = u64::from(finding.note.is_some() || finding.untested.is_some());
         let merged = match self.merged.remove(property) {
             Some(earlier) => Merged {
                 finding: earlier.finding.worst(finding),
@@ -226,7 +226,7 @@ fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
     if let Some(Note::Excused(text)) = &mut finding.note {
         name_in(text);
     }
-    if let Some(why) = &mut finding.unproven {
+    if let Some(why) = &mut finding.untested {
         name_in(why);
     }
 

@@ -19,6 +19,7 @@ use crate::ledger::logs::estimates::backlogs::Backlogs;
 use crate::ledger::logs::estimates::send_times::{MARGIN_NS, SendTimes};
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::lost_lines::LostLines;
+use crate::ledger::logs::monitor::LogMonitor;
 use crate::ledger::logs::{BROADCAST, DELIVER, LEADER};
 use crate::logs::Flushing;
 use crate::op::{Message, Node};
@@ -30,6 +31,8 @@ struct SenderWithLostLines {
     sender: Node,
     /// The line at which the incarnation began.
     start: u64,
+    /// The earliest time of a send whose line may be lost, in ns.
+    earliest_ns: u64,
     /// The line of its `log-cut`; `u64::MAX` if it ran until the end, but did not flush its log.
     cut: u64,
 }
@@ -208,13 +211,17 @@ impl Judge {
                     EventKind::Start => start = event.at.index,
                     EventKind::BroadcastLogCut if is_flushed && logs.is_kill(sender, event.at.index) => {}
                     EventKind::BroadcastLogCut => {
-                        senders.push(SenderWithLostLines { sender, start, cut: event.at.index })
+                        let has_timer = self.ledger.habits(sender).delay_ns.is_some();
+                        let is_bounded = has_timer && logs.is_kill(sender, event.at.index);
+                        let earliest_ns =
+                            if is_bounded { self.ledger.earliest_event_ns(sender, event.at.time) } else { 0 };
+                        senders.push(SenderWithLostLines { sender, start, earliest_ns, cut: event.at.index })
                     }
                     _ => {}
                 }
             }
             if logs.get(sender).is_some_and(|log| log.is_unflushed) {
-                senders.push(SenderWithLostLines { sender, start, cut: u64::MAX });
+                senders.push(SenderWithLostLines { sender, start, earliest_ns: 0, cut: u64::MAX });
             }
         }
         senders
@@ -237,12 +244,14 @@ impl Judge {
         let Some(times) = times else { return !senders.is_empty() };
 
         // The final SIGTERM may fall between a send and its line.
-        let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS) > self.last.time;
+        let delay_ns = logs.monitor.as_ref().map_or(0, LogMonitor::longest_delay_ns);
+        let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS + delay_ns) > self.last.time;
 
         // A sender that logs in order can't have lost this line if it logged a later send before its cut. Without a
         // promise of order, one of its threads may stall before it logs, while the others go on.
         let logs_in_order = self.promises.contains_key("fifo-order") || self.promises.contains_key("causal-order");
-        let mut started_senders = senders.iter().filter(|candidate| candidate.start < seen.index);
+        let mut started_senders =
+            senders.iter().filter(|candidate| candidate.start < seen.index && candidate.earliest_ns <= seen.time);
         is_at_end
             || started_senders.any(|candidate| {
                 !logs_in_order || !times.has_sent_between(candidate.sender, receiver, seen, candidate.cut)

@@ -182,8 +182,7 @@ impl Judge {
     fn record_log_summary(&mut self, value: &Value, names: &Names) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
             if let Some(monitor) = &mut self.ledger.logs.monitor {
-                let named = summary.flushing.iter();
-                monitor.flushing = named.filter_map(|(name, flushing)| Some((names.find(name)?, *flushing))).collect();
+                monitor.record_habits(&summary, names);
             }
             self.ledger.logs.summary = summary;
             self.ledger.logs.has_summary = true;

@@ -8,7 +8,8 @@
 //! 2. Nothing happened: nothing to judge.
 //! 3. A promise is unknown, the history is cut short, or a requested fault had no effect: inconclusive.
 //! 4. No promise to clients was exercised: nothing to judge.
-//! 5. Otherwise the run is OK.
+//! 5. A required promise is untested: inconclusive, or nothing to judge if all promises are.
+//! 6. Otherwise the run is OK.
 //!
 //! At the end of a history, [`judge_property`] is called for each property, and then `conclude` once.
 
@@ -27,8 +28,9 @@ use crate::reason::Reason;
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
+use crate::tested::Tested;
 use crate::unknown::{Unknown, UnknownKind};
-use crate::verdict::{Counts, Judgement, NOT_PROVEN, Outcome, PropertyVerdict, Standing};
+use crate::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Status};
 pub(super) use standing::outside_the_model;
 use standing::standing;
 
@@ -51,6 +53,24 @@ pub(super) struct JudgedProperty {
 }
 
 impl JudgedProperty {
+    /// Why the property keeps the run from being OK, if it is promised and unknown.
+    pub(super) fn reason(&self, counts: &Counts, ledger: &Ledger) -> Option<Reason> {
+        let is_open = self.verdict.standing == Standing::Promised && self.verdict.judgement == Judgement::Unknown;
+        is_open.then(|| reason_for_unknown(&self.verdict, self.unknown, counts, ledger))
+    }
+
+    /// What the run has shown about the property, if it is promised.
+    pub(super) fn status(&self, counts: &Counts, ledger: &Ledger) -> Option<Status> {
+        Some(match (&self.verdict.standing, self.verdict.judgement) {
+            (Standing::NotPromised, _) => return None,
+            (Standing::NotInForce(_), _) => Status::Untested,
+            (Standing::Promised, Judgement::Invalid) => Status::Violated,
+            (Standing::Promised, Judgement::Valid) if self.verdict.exercised > 0 => Status::Held,
+            _ if self.reason(counts, ledger).is_some_and(|reason| !reason.is_gap()) => Status::InDoubt,
+            _ => Status::Untested,
+        })
+    }
+
     /// The sentence about its checker's error, if that has left a promise unknown.
     pub(crate) fn checker_error(&self) -> Option<String> {
         if self.unknown != UnknownKind::CheckerError || self.verdict.standing != Standing::Promised {
@@ -103,7 +123,7 @@ pub(crate) fn judge_property(
     let is_counted = |sender| !needs_uncrashed_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, is_counted);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(is_counted) } else { 0 };
-    let Finding { tally, doubt, unknown, exercised, note, unproven, has_excused_loss, gaps } = finding;
+    let Finding { tally, doubt, unknown, mut exercised, note, untested, has_excused_loss, gaps } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
     let kept_proofs = tally.into_causes(is_counted);
     if needs_uncrashed_sender && only_crashed_senders {
@@ -130,9 +150,9 @@ pub(crate) fn judge_property(
         Some(Note::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
         _ => {}
     }
-    if let Some(why) = unproven.filter(|_| judgement == Judgement::Valid) {
-        let notes = reason.map_or(String::new(), |notes| format!("; {notes}"));
-        reason = Some(format!("{NOT_PROVEN}{why}{notes}"));
+    if let Some(why) = untested.filter(|_| judgement == Judgement::Valid) {
+        reason = Some(why);
+        exercised = 0;
     }
 
     let verdict = PropertyVerdict {
@@ -140,6 +160,7 @@ pub(crate) fn judge_property(
         promised,
         standing,
         judgement,
+        status: None,
         reason,
         exercised,
         violations,
@@ -214,11 +235,12 @@ fn as_statistic(mut judged: JudgedProperty, header: Option<&Header>, end: &Histo
 }
 
 /// Decides the outcome of the run. Any of `reasons` makes it inconclusive. A run that temblor made, unlike an imported
-/// history, has to exercise something.
+/// history, has to exercise something, and any run has to test the `required` promises.
 pub(super) fn conclude(
     judged: &[JudgedProperty],
     counts: &Counts,
     mut reasons: Vec<Reason>,
+    required: &[String],
     is_temblor_run: bool,
     evidence: &Evidence<'_>,
 ) -> Conclusion {
@@ -227,6 +249,9 @@ pub(super) fn conclude(
         return Conclusion::Violation;
     }
 
+    if ledger.executions.is_script_idle && counts.invoked == 0 {
+        return Conclusion::Nothing(Reason::NothingHappened { why: "the command used no node".to_owned() });
+    }
     if has_nothing_happened(judged, counts, evidence) {
         let why = if ledger.copies.are_all_answers_empty() {
             "the `replicas` command printed nothing on any node, so there were no copies to compare"
@@ -236,11 +261,7 @@ pub(super) fn conclude(
         return Conclusion::Nothing(Reason::NothingHappened { why: why.to_owned() });
     }
 
-    for JudgedProperty { verdict, unknown, .. } in judged {
-        if verdict.standing == Standing::Promised && verdict.judgement == Judgement::Unknown {
-            reasons.push(reason_for_unknown(verdict, *unknown, counts, ledger));
-        }
-    }
+    reasons.extend(judged.iter().filter_map(|judged| judged.reason(counts, ledger)));
     if !reasons.is_empty() {
         return Conclusion::Inconclusive(reasons);
     }
@@ -256,7 +277,31 @@ pub(super) fn conclude(
             why: format!("nothing happened that could break {names}"),
         });
     }
-    Conclusion::Clean
+
+    let tested = tested_among(judged, required);
+    match tested.shortfall() {
+        Some(reason) if tested.is_nothing_tested() => Conclusion::Nothing(reason),
+        Some(reason) => Conclusion::Inconclusive(vec![reason]),
+        None => Conclusion::Clean,
+    }
+}
+
+/// Which promises have held, in a run in which none is violated or unknown.
+fn tested_among(judged: &[JudgedProperty], required: &[String]) -> Tested {
+    let mut tested = Tested::default();
+    for JudgedProperty { verdict, .. } in judged {
+        let cause = match &verdict.standing {
+            Standing::NotPromised => continue,
+            Standing::NotInForce(why) => Some(why),
+            Standing::Promised => {
+                tested.add_checks(&verdict.property, verdict.exercised);
+                verdict.reason.as_ref()
+            }
+        };
+        cause.into_iter().for_each(|cause| tested.add_cause(&verdict.property, cause));
+    }
+    required.iter().for_each(|name| tested.demand(name));
+    tested
 }
 
 /// The verdicts on the promises in force.
@@ -313,6 +358,7 @@ fn reason_for_unknown(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Cou
     // logs, whose applied entries have a `comparison` across nodes.
     let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
     match kind {
+        UnknownKind::Doubt => Reason::InDoubt { property, why },
         UnknownKind::FaultsMissedTests => Reason::FaultsMissedTests { why },
         UnknownKind::UnreportedSnapshot if may_lack_reports => Reason::HiddenByFaults { property, why },
         UnknownKind::LostReplies if has_effective_faults => Reason::HiddenByFaults { property, why },

@@ -34,6 +34,7 @@ impl Judge {
             "process-start" => return self.process_started(node, &other.value),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
+            "dead-thread" => return self.dead_thread(node, &other.value),
             "server-failure" => return self.server_failure(node, &other.value),
             SESSION => return self.ledger.consumers.record_session(node, self.last),
             "forbidden-line" => self.forbidden_line(node, &other.value),
@@ -109,7 +110,7 @@ impl Judge {
 
         // After a failure without an excuse, the node has to restart and serve again to count as recovered.
         if let ReportContent::Exited(ExitCause::Itself, ..)
-        | ReportContent::Logged(..)
+        | ReportContent::Logged { .. }
         | ReportContent::Misbehaved(..) = report.what
         {
             self.ledger.nodes.get_mut(report.node).crash_recovery = CrashRecovery::NotRestarted;

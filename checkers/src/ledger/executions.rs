@@ -3,8 +3,8 @@
 //! The history shows an execution as a client's op. Its `when` is the phase of the run, such as `before` or `during`
 //! the faults, or `script` for the user's command under `temblor up`.
 //!
-//! A test with `judges` has to pass. Any other test is load, which may fail under faults, unless the harness has marked
-//! that failure with `counts`. A test that fails before any fault and has never passed shows a mistake in the set-up.
+//! A test with `judges` has to pass. Any other test is load. Its failure under faults is a violation if the harness has
+//! marked it with `counts`, and otherwise a doubt, unless it is a connection error or marked with `accepted`. A test that fails before any fault and has never passed shows a mistake in the set-up.
 //!
 //! A failure has a value like the one below. `cases` lists the test cases that failed, if they are known.
 //!
@@ -31,6 +31,8 @@ const MAX_SIMILAR_FAILURES: usize = 10;
 pub(crate) const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
 const MAX_OUTPUT_LINES: usize = 12;
+/// How many distinct failures of load are kept as doubts.
+const MAX_LOAD_DOUBTS: usize = 100;
 /// How many lost files a sentence names.
 const MAX_NAMED_FILES: usize = 8;
 /// Errors in a test's own code, which no fault of a server causes.
@@ -62,6 +64,8 @@ pub(crate) struct Executions {
     pub has_judge: bool,
     /// Whether `temblor up`, which starts a cluster for a user's command or shell, has executed that script.
     pub has_script: bool,
+    /// Whether that script has passed without using any node.
+    pub is_script_idle: bool,
     /// The completion lines of the executions that decided something.
     pub judged: Vec<u64>,
     /// How many executions of load passed, failed, and had no known outcome.
@@ -78,8 +82,8 @@ pub(crate) struct Executions {
     pub mistake: Option<String>,
     /// The first reason why an execution's results may be incomplete, such as skipped cases. It prevents an OK.
     pub doubt: Option<String>,
-    /// The first failed assertion of load.
-    pub load_assertion: Option<String>,
+    /// The distinct failures of load that nothing decides, in words.
+    pub load_doubts: Vec<String>,
     /// By the name of a load test: the first error in its own code.
     test_code_errors: BTreeMap<String, String>,
     /// The load that has been failing since it last passed.
@@ -216,6 +220,7 @@ impl Executions {
             self.doubt.get_or_insert_with(|| format!("the test {} {doubt}", shortened(name)));
         }
         self.count_outcome(&op);
+        self.is_script_idle |= kind == Kind::Ok && value["idle"] == true;
         let has_ended_by_itself = !["timeout", ""].contains(&text(value, "status"));
         if is_suite && when == "during" && has_ended_by_itself {
             self.suite_ended += 1;
@@ -239,11 +244,13 @@ impl Executions {
     /// Counts a completion, to show later whether the tests decided anything.
     fn count_outcome(&mut self, op: &TestOp<'_>) {
         // Load decides something too if it fails in a way that counts, or passes although it has patterns for such
-        // failures (`fail_on`).
-        // The cases of a suite are independent, so some may fail.
-        let has_run =
-            op.kind == Kind::Ok || op.value["suite"] == true && op.value["junit"]["passed"].as_u64() > Some(0);
-        if !op.judges && !op.is_helper() && (op.counts_under_faults() || has_run && op.value["fail_on"] == true) {
+        // failures (`fail_on`). So does a suite. Its cases are independent, so some may fail.
+        let is_suite = op.value["suite"] == true;
+        let has_run = op.kind == Kind::Ok || is_suite && op.value["junit"]["passed"].as_u64() > Some(0);
+        if !op.judges
+            && !op.is_helper()
+            && (op.counts_under_faults() || has_run && (is_suite || op.value["fail_on"] == true))
+        {
             self.judged.push(op.at.index);
         }
         if op.is_helper() {
@@ -319,10 +326,8 @@ impl Executions {
         {
             self.test_code_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
         }
-        if self.load_assertion.is_none()
-            && let Some(assertion) = cases(value).chain([value]).find(|result| result["kind"] == "assertion")
-        {
-            self.load_assertion = owned_text(&assertion["cause"]);
+        if op.kind == Kind::Fail {
+            self.record_load_doubts(op);
         }
 
         // Only one test's streak is followed at a time, and none in old histories, which record no contacts.
@@ -336,6 +341,32 @@ impl Executions {
             && streak.name == name
         {
             streak.count += 1;
+        }
+    }
+
+    /// Records the failures in an execution of load that are neither violations nor excused.
+    fn record_load_doubts(&mut self, op: &TestOp<'_>) {
+        let whole = cases(op.value).next().is_none().then_some(op.value);
+        for failure in cases(op.value).chain(whole) {
+            if failure["counts"] == true || failure["accepted"] == true || failure["kind"] == "connection" {
+                continue;
+            }
+            let case = if whole.is_some() { String::new() } else { format!("{}: ", text(failure, "name")) };
+            let causes = [text(failure, "cause"), text(failure, "message"), text(op.value, "status")];
+            let message = format!("{case}{}", causes.into_iter().find(|cause| !cause.is_empty()).unwrap_or_default());
+
+            // The harness suggests a pattern that also matches other numbers and ids.
+            let pattern = Value::from(failure["pattern"].as_str().unwrap_or(&message));
+            let advice =
+                format!("if that is a bug, add `fail-on = [{pattern}]` to the test; if not, `may-fail = [{pattern}]`");
+            let is_new = self.load_doubts.iter().all(|known| !known.ends_with(&format!("({advice})")));
+            if is_new && self.load_doubts.len() < MAX_LOAD_DOUBTS {
+                self.load_doubts.push(format!(
+                    "the test {} failed with {} ({advice})",
+                    shortened(op.name),
+                    quoted(&message)
+                ));
+            }
         }
     }
 

@@ -93,9 +93,16 @@ pub(crate) enum ReportContent {
     Repeated,
     /// The node's delivery log is inconsistent.
     LogError(LogError),
-    /// The node printed a text that the user has forbidden, and no fault explains it. Holds the sentence to show after
-    /// the node's name, the printed lines as they are quoted, and the first one in full.
-    Logged(String, Vec<String>, String),
+    /// The node printed a forbidden text, and no fault explains it.
+    Logged {
+        /// The sentence to show after the node's name.
+        description: String,
+        /// The printed lines as they are quoted, and the first one in full.
+        lines: Vec<String>,
+        first_line: String,
+        /// Whether it is a crash message that is forbidden only by default.
+        is_implied: bool,
+    },
     /// The node broke the protocol, and no fault explains this. The text follows the node's name.
     Misbehaved(Misbehaviour, String),
     /// The node printed this line, which is not a message.

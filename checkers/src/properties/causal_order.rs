@@ -198,7 +198,7 @@ impl Property for CausalOrder {
         // Reports are circular if two nodes each delivered the other's message before it was broadcast.
         let mut is_circular = ledger.has_circular_reports;
         // Counts the causes that a killed node lacks, and that are unlikely to be among its lost log lines.
-        let mut implausible_losses = 0;
+        let mut guessed_losses = 0;
 
         // Where vector clocks fall short, the graph's result replaces theirs.
         if let Some(trace) = &self.trace
@@ -221,7 +221,7 @@ impl Property for CausalOrder {
             let outcome = graph.check(self.gaps);
             self.tally = outcome.tally;
             self.exercised = outcome.exercised;
-            implausible_losses = outcome.implausible;
+            guessed_losses = outcome.guessed;
             self.freed_clock_too_soon = false;
         }
 
@@ -233,13 +233,13 @@ impl Property for CausalOrder {
             self.freed_clock_too_soon.then_some(UNANNOUNCED)
         };
         let unknown =
-            unknown.map(str::to_owned).or(log_holes::unproven(self.causes_in_log_gaps, "the causes of deliveries"));
+            unknown.map(str::to_owned).or(log_holes::may_hide(self.causes_in_log_gaps, "the causes of deliveries"));
 
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         // The two notes count the requests and the deliveries whose order could not be checked.
         Finding::of_safety(tally, self.exercised)
             .unknown_if_held(unknown)
-            .unknown_if_held(ledger.logs.implausible(implausible_losses))
+            .in_doubt_if_held(ledger.logs.cut_off(guessed_losses))
             .with_notes([unordered(ledger), ledger.logs.sends.unordered(), ledger.logs.left_out()])
     }
 }

@@ -78,7 +78,7 @@ pub(crate) fn extend(property: &str, finding: Finding, end: &HistoryEnd<'_>) -> 
             let receiver = Receiver::new(group.members.clone(), &group.deliveries);
             finding.worst(swaps::check(&receiver, end)).worst(skips::check_messages(&receiver, end))
         }),
-        "no-duplication" => groups.fold(finding.unproven_if_held(assumed_replay(end)), |finding, group| {
+        "no-duplication" => groups.fold(finding.in_doubt_if_held(assumed_replay(end)), |finding, group| {
             let members = group.members.clone();
             let receiver = match has_only_offsets(end) {
                 true => Receiver::from_offsets(members, ledger),
@@ -174,12 +174,16 @@ impl Receiver {
             let may_lack_last_lines = log.is_unflushed && later.node != node;
             let being_processed: u64 =
                 kill_lines.iter().map(|line| log.busy_threads_at_kill.get(line).copied().unwrap_or(count)).sum();
-            match ledger.flushing(node) {
+            let habits = ledger.habits(node);
+            let fits_busy_threads = count <= being_processed && habits.acknowledges_first != Some(false);
+            let are_kills = kill_lines.iter().all(|line| log.busy_threads_at_kill.contains_key(line));
+            match habits.flushing {
                 _ if kill_lines.is_empty() && !may_lack_last_lines => Absence::Proven,
-                Some(Flushing::Declared) if being_processed < count => Absence::Proven,
-                Some(Flushing::Undeclared) if being_processed < count => Absence::Implausible,
+                Some(Flushing::Declared) if are_kills && !fits_busy_threads => Absence::Proven,
+                _ if are_kills && habits.delay_ns.is_some() => Absence::LostLine,
                 Some(Flushing::Buffered) => Absence::Buffered,
-                _ => Absence::LostLine,
+                _ if are_kills && fits_busy_threads && habits.acknowledges_first == Some(true) => Absence::LostLine,
+                _ => Absence::CutOff,
             }
         });
         absences.min().unwrap_or(Absence::Proven)

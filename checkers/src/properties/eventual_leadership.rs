@@ -135,7 +135,9 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
-        let finding = finding.unproven_if_held(self.buffered_leader_doubt(&correct, end));
+        let hidden = self.buffered_leader_doubt(&correct, end);
+        let has_leader = correct.iter().any(|node| self.leads(end.ledger, *node));
+        let finding = if has_leader { finding.untested_if_held(hidden) } else { finding.in_doubt_if_held(hidden) };
         let finding = self.doubt_incomplete_logs(finding, &correct, end.ledger);
         if finding.tally.total() == 0 { self.check_fault_free_periods(finding, end) } else { finding }
     }
@@ -202,7 +204,8 @@ impl EventualLeadership {
                     || ledger.tenures.has_restart_at(period.times.start)
                     || nodes.iter().any(|node| ledger.is_buffered(*node))
                 {
-                    finding = finding.unproven_if_held(Some(proof.sentence));
+                    let advice = "if an election takes that long, raise `model.settle`";
+                    finding = finding.unknown_if_held(Some(format!("{} ({advice})", proof.sentence)));
                 } else if let Some(why) = period.doubt(&nodes, end) {
                     finding = finding.unknown_if_held(Some(format!("{}, but {why}", proof.sentence)));
                 } else {

@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
-use crate::property::HistoryEnd;
+use crate::property::{Finding, HistoryEnd};
 use crate::text::seconds;
 
 /// A period without faults.
@@ -26,7 +27,15 @@ pub(super) fn unflushed_claims_doubt(nodes: &[Node], line: u64, end: &HistoryEnd
     let node = nodes.iter().copied().find(|&node| {
         ledger.is_buffered(node) && ledger.logs.declares_at("leader", node) && ledger.may_lack_lines_after(node, line)
     })?;
-    Some(format!("{} buffers its log, and its lost lines may show that it began or ceased to lead", end.name(node)))
+    let what = "its lost lines may show that it began or ceased to lead";
+    Some(format!("{} buffers its log, and {what} ({FLUSH_HINT})", end.name(node)))
+}
+
+/// Adds that a buffered log hides whether two nodes led at once. That is a doubt if two have claimed to lead.
+pub(super) fn hidden_by_buffer(finding: Finding, why: Option<String>, end: &HistoryEnd<'_>) -> Finding {
+    let mut leaders = end.ledger.tenures.all.iter().map(|tenure| tenure.node);
+    let first = leaders.next();
+    if leaders.any(|node| Some(node) != first) { finding.in_doubt_if_held(why) } else { finding.untested_if_held(why) }
 }
 
 /// The fault-free periods of a run. There are none if members change, since nobody knows when a new one is ready.

@@ -61,11 +61,11 @@ struct FifoOrder {
     tally: Tally<Inversion>,
     /// How many deliveries put the property to the test, because a fault could have reordered them.
     exercised: u64,
-    /// How many skipped messages the lines lost in a kill can plausibly explain.
-    plausibly_lost: u64,
+    /// How many skipped messages the lines lost in a kill explain, by the description.
+    excusably_lost: u64,
     /// How many skipped messages may be among lost lines, but only in an unlikely way, such as a broker that
     /// redelivered just some of the lost ones. They make the result unknown.
-    implausibly_lost: u64,
+    perhaps_lost: u64,
     /// For the strict form: the segment of the node's log that has its latest delivery.
     segments: PerStream<u64>,
     /// How often a predecessor is missing whose delivery may be in a hole of the node's log. That makes the result
@@ -84,8 +84,8 @@ pub(crate) fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         overtakers: Overtakers::default(),
         tally: Tally::new(),
         exercised: 0,
-        plausibly_lost: 0,
-        implausibly_lost: 0,
+        excusably_lost: 0,
+        perhaps_lost: 0,
         segments: PerStream::default(),
         skips_at_missing_lines: 0,
         skipped: Vec::new(),
@@ -166,16 +166,16 @@ impl Property for FifoOrder {
     }
 
     fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
-        let lost_lines_note = (self.plausibly_lost > 0)
-            .then(|| format!("gaps that the lost end of a log can explain: {}", self.plausibly_lost));
+        let lost_lines_note = (self.excusably_lost > 0)
+            .then(|| format!("gaps that the lost end of a log can explain: {}", self.excusably_lost));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
-        // The result is unknown if missing or lost log lines excused a skip that they may not explain.
-        let unknown = log_holes::unproven(self.skips_at_missing_lines, "skipped deliveries")
-            .or(end.ledger.logs.implausible(self.implausibly_lost));
+        let unknown = log_holes::may_hide(self.skips_at_missing_lines, "skipped deliveries");
+        let doubt = end.ledger.logs.cut_off(self.perhaps_lost);
 
         let finding =
             Finding { gaps: count_gaps(&self.skipped, end.ledger), ..Finding::of_safety(tally, self.exercised) };
-        finding.unknown_if_held(unknown).unproven_if_held(lost_lines_note).with_notes([
+        finding.unknown_if_held(unknown).in_doubt_if_held(doubt).with_notes([
+            lost_lines_note,
             unordered(end.ledger),
             end.ledger.logs.sends.unordered(),
             // A note on the deliveries that no order property compares.
@@ -323,11 +323,11 @@ impl FifoOrder {
     #[cold]
     fn excuse_if_in_lost_lines(&mut self, ledger: &Ledger, delivery: &Delivery, id: Id) -> bool {
         match ledger.logs.lost.excuse(delivery.node, id).filter(|excuse| excuse.line < delivery.at.index) {
-            Some(excuse) if excuse.is_plausible => self.plausibly_lost += 1,
+            Some(excuse) if excuse.is_declared => self.excusably_lost += 1,
             // The node logs the message later, perhaps as a redelivery. That is not counted here, because it already
             // makes every order property unknown.
             Some(excuse) if excuse.is_logged_later => {}
-            Some(_) => self.implausibly_lost += 1,
+            Some(_) => self.perhaps_lost += 1,
             None => return false,
         }
         true

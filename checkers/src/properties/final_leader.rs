@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unflushed_claims_doubt};
+use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, hidden_by_buffer, unflushed_claims_doubt};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::tenures::Tenure;
@@ -129,11 +129,8 @@ impl Property for OneLeaderInTheEnd {
         // Missing lines may hide a further leader.
         let may_hide_leader = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
         let unknown = unknown.or(may_hide_leader.then(|| ROLE_IN_MISSING_LINES.to_owned()));
-        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unflushed_claims_doubt(
-            end.processes,
-            end.last.index,
-            end,
-        ))
+        let finding = end.finding_of_liveness(tally, exercised).unknown_if_held(unknown);
+        hidden_by_buffer(finding, unflushed_claims_doubt(end.processes, end.last.index, end), end)
     }
 }
 
@@ -184,7 +181,7 @@ impl Claim {
     fn stands(&self, node: Node, end: &HistoryEnd<'_>) -> bool {
         let ledger = end.ledger;
         let is_correct = ledger.nodes.get(node).down.is_none() && !ledger.faulty(node);
-        // The line that ends a claim may have stayed in a buffer. The property is then not proven.
+        // The line that ends a claim may have stayed in a buffer. The property is then in doubt.
         let may_have_ended = ledger.is_buffered(node) && ledger.may_lack_lines_after(node, end.last.index);
         is_correct && self.is_current(node, ledger) && !self.began_after_demand(node, ledger) && !may_have_ended
     }

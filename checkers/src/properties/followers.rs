@@ -50,7 +50,7 @@ impl Property for AllFollowTheLeader {
             let nodes = group.running_nodes(groups.len(), end);
             if let Some(node) = nodes.iter().find(|node| end.ledger.is_buffered(**node)) {
                 let why = format!("{} buffers its log, so nothing shows whom it follows in the end", end.name(*node));
-                finding = finding.unproven_if_held(Some(why));
+                finding = finding.untested_if_held(Some(why));
                 continue;
             }
 
@@ -65,11 +65,11 @@ impl Property for AllFollowTheLeader {
         let outsider = followers
             .find(|node| is_running(**node, end) && groups.values().all(|group| !group.participants.contains(node)));
         let finding =
-            finding.unproven_if_held(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
+            finding.unknown_if_held(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
 
         // Rebuild the finding as one of liveness, which doubts violations if the run was too slow or cut short.
-        let Finding { tally, exercised, unknown, unproven, .. } = finding;
-        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unproven)
+        let Finding { tally, exercised, unknown, untested, .. } = finding;
+        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).untested_if_held(untested)
     }
 }
 

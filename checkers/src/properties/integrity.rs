@@ -17,6 +17,7 @@ use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
 use crate::ledger::logs::BROADCAST;
 use crate::ledger::messages::MessageFlag;
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Delivery, Finding, HistoryEnd, Property, SpuriousDelivery};
@@ -172,25 +173,24 @@ impl Property for NoCreation {
         let unlogged_note = (unlogged_broadcasts > 0)
             .then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged_broadcasts}"));
         let mut finding = Finding::of_safety(tally, exercised);
+        let hint = if end.ledger.logs.monitor.is_some() { format!(" ({FLUSH_HINT})") } else { String::new() };
         for sender in possible_retriers {
             let why = format!("a refused message of {} arrived, but its log may lack a retry", end.name(sender));
-            finding = if end.ledger.is_buffered(sender) {
-                finding.unproven_if_held(Some(why))
-            } else if end.ledger.logs.monitor.is_some() {
-                finding.unknown_if_held(Some(format!("{why} (if lines are written at once, set `flushed = true`)")))
-            } else {
-                finding.unknown_if_held(Some(why))
-            };
+            finding = finding.in_doubt_if_held(Some(why + &hint));
         }
 
-        // A delivery without a logged broadcast leaves the property unproven if a kill or an unflushed log may have
-        // lost that line. Otherwise the run just ended before the line was written, which only merits a note.
+        // A delivery without a logged broadcast is a doubt if a kill or an unflushed log may have lost any number of
+        // lines. Otherwise the line was within a logger's delay, or the run just ended before it was written.
         let logs = &end.ledger.logs;
-        let may_lack_lines = end.processes.iter().any(|node| {
-            logs.declares_at(BROADCAST, *node)
-                && logs.get(*node).is_some_and(|log| log.last_cut.is_some() || log.is_unflushed)
+        let may_lack_lines = end.processes.iter().any(|&node| {
+            logs.declares_at(BROADCAST, node)
+                && end.ledger.habits(node).delay_ns.is_none()
+                && logs.get(node).is_some_and(|log| log.last_cut.is_some() || log.is_unflushed)
         });
-        if may_lack_lines { finding.unproven_if_held(unlogged_note) } else { finding.with_notes([unlogged_note]) }
+        if !may_lack_lines {
+            return finding.with_notes([unlogged_note]);
+        }
+        finding.in_doubt_if_held(unlogged_note.map(|note| note + &hint))
     }
 }
 

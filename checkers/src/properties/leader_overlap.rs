@@ -10,11 +10,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::fault_free_periods::hidden_by_buffer;
 use super::final_leader::lacks_steps_down_pattern;
 use crate::ledger::Ledger;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::logs::LEADER;
+use crate::ledger::logs::monitor::LogMonitor;
 use crate::ledger::tenures::{Tenure, WorkPeriod};
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Finding, HistoryEnd, Property, RunEnd};
@@ -112,11 +115,10 @@ impl Property for OneLeaderAtATime {
         let buffered =
             end.processes.iter().find(|node| ledger.logs.declares_at(LEADER, **node) && ledger.is_buffered(**node));
         let lacks_work = ledger.logs.declares(WORKS) && ledger.tenures.work_periods.is_empty();
-        finding
-            .unproven_if_held(
-                buffered.map(|node| format!("{} buffers its log, so nothing shows when it led", end.name(*node))),
-            )
-            .unproven_if_held(assumed_step_down_doubt(end))
+        let hidden = buffered
+            .map(|node| format!("{} buffers its log, so nothing shows when it led ({FLUSH_HINT})", end.name(*node)));
+        hidden_by_buffer(finding, hidden, end)
+            .in_doubt_if_held(assumed_step_down_doubt(end))
             .unknown_if_held(lacks_work.then_some("no log line matched the `works` pattern"))
             .unknown_if_violated(ledger.logs.skipped(LEADER))
             .unknown_if_violated(ledger.logs.unordered(LEADER))
@@ -177,7 +179,9 @@ fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &HistoryEnd<'_>
 fn may_lack_end(tenure: &Tenure, ledger: &Ledger) -> bool {
     let has_no_line = tenure.ended_with_program || tenure.ended.is_none();
     let is_logged = ledger.logs.declares_at(LEADER, tenure.node);
-    is_logged && has_no_line && ledger.may_lack_lines_after(tenure.node, tenure.last_claim.index)
+    // The bound allows for the delay of a logger on a timer.
+    let has_timer = ledger.habits(tenure.node).delay_ns.is_some();
+    is_logged && has_no_line && !has_timer && ledger.may_lack_lines_after(tenure.node, tenure.last_claim.index)
 }
 
 /// The parts of a work period between the suspensions of its node. Each ends with its last work.
@@ -208,7 +212,7 @@ fn activities_of_work_period(work_period: &WorkPeriod, excuses: &Excuses) -> Vec
 }
 
 impl Overlap<'_> {
-    /// Adds this overlap to `finding`: as a violation, or as a reason why the result is unknown or unproven.
+    /// Adds this overlap to `finding`: as a violation, or as a reason why the result is unknown or untested.
     fn add_to(&self, excuses: &Excuses, mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
         let ledger = end.ledger;
         let nodes = [self.first.node, self.second.node];
@@ -227,7 +231,7 @@ impl Overlap<'_> {
         if !self.first.is_work() && nodes.iter().any(|node| lacks_steps_down_pattern(*node, ledger)) {
             finding.unknown_if_held(doubted("the log has no `steps-down` pattern"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
-            finding.unproven_if_held(doubted("a clock was wrong, which the system does not claim to survive"))
+            finding.untested_if_held(doubted("a clock was wrong, which the system does not claim to survive"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
             finding.unknown_if_held(doubted("the host was busy"))
         } else if !is_too_long(&certain_times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
@@ -317,7 +321,14 @@ impl Excuses {
         if let RunEnd::Late { .. } = end.close {
             busy_host_times.push(ledger.service.last_heal().map_or(0, |heal| heal.time)..u64::MAX);
         }
-        Self { bound_ns: ledger.leader_overlap_ns(), suspensions, busy_host_times, wrong_clocks }
+        // A logger on a timer makes a tenure seem to end later than it did.
+        let delay_ns = ledger.logs.monitor.as_ref().map_or(0, LogMonitor::longest_delay_ns);
+        Self {
+            bound_ns: ledger.leader_overlap_ns().saturating_add(delay_ns),
+            suspensions,
+            busy_host_times,
+            wrong_clocks,
+        }
     }
 
     /// The suspensions of a node that touch these times, in order.

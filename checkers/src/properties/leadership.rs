@@ -130,7 +130,7 @@ impl Property for OneLeaderPerTerm {
         );
         Finding::of_safety(tally, exercised)
             .unknown_if_held(unknown.map(str::to_owned))
-            .unproven_if_held(unflushed_claims_doubt(end.processes, 0, end))
+            .untested_if_held(unflushed_claims_doubt(end.processes, 0, end))
     }
 }
 

@@ -4,6 +4,8 @@
 //! each kill explains one exit. `judge/exits.rs` has the other excuses, also for forbidden lines in a log. A node that
 //! violates this property still counts as correct, and must still deliver everything.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::nodes::ExitCause;
@@ -12,6 +14,7 @@ use crate::op::Node;
 use crate::proof::{CitedOp, Proof};
 use crate::property::{Finding, HistoryEnd, Misbehaviour, NodeReport, Property, ReportContent};
 use crate::reason::NEVER_STARTED;
+use crate::status::FATAL_WITHIN_NS;
 use crate::steps::Details;
 use crate::tally::{KEPT, Tally, ViolationKind};
 
@@ -21,6 +24,10 @@ pub(super) const FIRST_START: &str = "first-start";
 /// Checks `survives`.
 struct Survives {
     tally: Tally<Failure>,
+    /// The latest crash messages that are forbidden only by default. If the node dies of one, its exit is the witness.
+    messages: VecDeque<(Failure, String)>,
+    /// When each node last exited or crashed, in ns.
+    deaths_ns: BTreeMap<Node, u64>,
     /// The nodes that have failed already, each with the description of its first failure.
     first_failures: Vec<(Node, String)>,
     /// The forbidden log lines that were reported after a node's first failure, without their ids, so that repeats are
@@ -44,7 +51,47 @@ struct Failure {
 
 /// A checker of `survives`.
 pub(crate) fn survives() -> Box<dyn Property> {
-    Box::new(Survives { tally: Tally::new(), first_failures: Vec::new(), kept_forbidden_lines: Vec::new() })
+    Box::new(Survives {
+        tally: Tally::new(),
+        messages: VecDeque::new(),
+        deaths_ns: BTreeMap::new(),
+        first_failures: Vec::new(),
+        kept_forbidden_lines: Vec::new(),
+    })
+}
+
+impl Survives {
+    /// Counts a failure. `whole_line` is its forbidden line, if it has one.
+    fn add(&mut self, mut failure: Failure, whole_line: &str) {
+        // Only a node's first failure is a new violation. The later ones are its consequences.
+        let earlier = self.first_failures.iter().find(|(node, _)| *node == failure.node);
+        failure.consequence_of = earlier.map(|(_, description)| description.clone());
+        let rank = if earlier.is_some() { ViolationKind::Consequence } else { ViolationKind::Independent };
+        if earlier.is_none() {
+            self.first_failures.push((failure.node, failure.description.clone()));
+        } else if !failure.lines.is_empty() && self.kept_forbidden_lines.len() < KEPT {
+            // A line that repeats must not crowd out the witness of another one.
+            let text = without_ids(&format!("{} {whole_line}", failure.description));
+            if self.kept_forbidden_lines.contains(&text) {
+                return self.tally.count_more(None, 1);
+            }
+            self.kept_forbidden_lines.push(text);
+        }
+        self.tally.add(None, rank, failure.at.index, || failure);
+    }
+
+    /// Counts the crash messages that their nodes have outlived by this time.
+    fn add_outlived_messages(&mut self, now_ns: u64) {
+        let is_outlived = |(message, _): &mut (Failure, String)| !is_fatal(message.at.time, now_ns);
+        while let Some((message, whole_line)) = self.messages.pop_front_if(is_outlived) {
+            self.add(message, &whole_line);
+        }
+    }
+}
+
+/// Whether a crash message and an exit at these times belong together. The harness may see either first.
+fn is_fatal(message_ns: u64, exit_ns: u64) -> bool {
+    message_ns.abs_diff(exit_ns) <= FATAL_WITHIN_NS
 }
 
 impl Property for Survives {
@@ -57,8 +104,8 @@ impl Property for Survives {
             ReportContent::Exited(ExitCause::Itself, status, Some(daemon)) => {
                 ("exit", format!("stopped because its daemon {daemon} exited by itself ({status})"))
             }
-            ReportContent::Logged(description, logged, full_line) => {
-                whole_line = full_line;
+            ReportContent::Logged { description, lines: logged, first_line, .. } => {
+                whole_line = first_line;
                 lines.clone_from(logged);
                 ("forbidden-line", description.clone())
             }
@@ -78,33 +125,33 @@ impl Property for Survives {
             Some(change) => format!("{description} (after its {})", change.name()),
             None => description,
         };
+        let is_death = matches!(shape, "exit" | "crash");
         let shape = if ledger.service.is_first_start { FIRST_START } else { shape };
+        let NodeReport { node, at, .. } = *report;
+        let failure = Failure { node, at, shape, description, lines, details, consequence_of: None };
 
-        // Only a node's first failure is a new violation. The later ones are its consequences.
-        let earlier = self.first_failures.iter().find(|(node, _)| *node == report.node);
-        let consequence_of = earlier.map(|(_, description)| description.clone());
-        let rank = if consequence_of.is_some() { ViolationKind::Consequence } else { ViolationKind::Independent };
-        if consequence_of.is_none() {
-            self.first_failures.push((report.node, description.clone()));
-        } else if !lines.is_empty() && self.kept_forbidden_lines.len() < KEPT {
-            // A line that repeats must not crowd out the witness of another one.
-            let text = without_ids(&format!("{description} {whole_line}"));
-            if self.kept_forbidden_lines.contains(&text) {
-                return self.tally.count_more(None, 1);
-            }
-            self.kept_forbidden_lines.push(text);
+        self.add_outlived_messages(at.time);
+        if is_death {
+            self.messages.retain(|(message, _)| message.node != node);
+            self.deaths_ns.insert(node, at.time);
         }
-        let failure = Failure { node: report.node, at: report.at, shape, description, lines, details, consequence_of };
-        self.tally.add(None, rank, report.at.index, || failure);
+        if !matches!(report.what, ReportContent::Logged { is_implied: true, .. }) {
+            self.add(failure, whole_line);
+        } else if !self.deaths_ns.get(&node).is_some_and(|death_ns| is_fatal(at.time, *death_ns)) {
+            self.messages.push_back((failure, whole_line.to_owned()));
+        }
     }
 
-    fn finish(self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+    fn finish(mut self: Box<Self>, end: &HistoryEnd<'_>) -> Finding {
+        self.add_outlived_messages(u64::MAX);
         let started_nodes = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
         // If the system never started, the cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
+        let suspected_crash = end.ledger.suspected_crash.as_ref().filter(|_| doubt.is_none());
         Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), started_nodes)
             .unknown_if_violated(doubt)
             .unknown_if_held(excused_silence(end))
+            .in_doubt_if_held(suspected_crash.map(|(node, what)| format!("{} {what}", end.name(*node))))
     }
 }
 
@@ -114,7 +161,7 @@ fn details_of(report: &ReportContent) -> Details {
     match report {
         ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
         ReportContent::Nonsense(line) => details.message = Some(line.clone()),
-        ReportContent::Logged(_, quoted, _) => {
+        ReportContent::Logged { lines: quoted, .. } => {
             details.message = quoted.first().map(|line| line.trim_matches('"').to_owned());
         }
         _ => {}

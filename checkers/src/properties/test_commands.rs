@@ -1,6 +1,6 @@
 //! Checks `tests-pass`: the system's own test commands, which temblor runs around its faults, must succeed.
 //!
-//! A test is either a check, so that any failure is a violation, or only load, which may fail under faults. No test may
+//! A test is either a check, so that any failure is a violation, or only load, whose failures under faults are doubts. No test may
 //! fail without a fault after it has passed. One that has never passed and fails before any fault shows a mistake in
 //! the set-up; `judge/findings.rs` reports that.
 //!
@@ -63,7 +63,12 @@ impl Property for TestsPass {
             finding = finding.unknown_if_held(missing_evidence(executions, completed_checks, &faults, end));
         }
 
-        if let Some(why) = why_no_verdict {
+        // Broken load has a better explanation, and so has an execution with a doubt of its own.
+        let load_doubt =
+            load_doubt(executions).filter(|_| executions.mistake.is_none() && executions.broken_load().is_none());
+        finding = finding.in_doubt_if_held(load_doubt.clone().map(|why| executions.doubt.clone().unwrap_or(why)));
+
+        if let Some(why) = why_no_verdict.or(load_doubt) {
             return Finding { note: Some(Note::Undecided(why)), ..finding };
         }
         let overlaps_only_in_time = !executions.has_suite && best_overlap(executions, &faults) == Some(Overlap::InTime);
@@ -119,7 +124,7 @@ fn missing_evidence(
         return Some(why.into());
     }
 
-    // A suite that can only show crashes is untested, but still has a verdict.
+    // A suite needs no check, because each failure of its cases is a doubt.
     if executions.has_suite && !has_checks {
         if executions.suite_ended == 0 && (executions.suite_begun > 0 || !faults.is_empty()) {
             return Some("no execution of the suite ended".to_owned().into());
@@ -176,16 +181,20 @@ fn best_overlap(executions: &Executions, faults: &[&RecordedFault]) -> Option<Ov
     faults.iter().filter_map(|fault| executions.contacts.overlap(fault)).max()
 }
 
+/// The first failure of load that nothing decides, and the number of other such failures.
+fn load_doubt(executions: &Executions) -> Option<String> {
+    let (first, others) = executions.load_doubts.split_first()?;
+    Some(match others.len() {
+        0 => first.clone(),
+        more => format!("{first}, and in {more} more {}", if more == 1 { "way" } else { "ways" }),
+    })
+}
+
 /// A note on the outcomes of the executions that were only load.
 fn load_note(executions: &Executions) -> Option<String> {
     let [passed, failed, unknown] = executions.load;
-    let assertion = executions
-        .load_assertion
-        .as_ref()
-        .filter(|_| !executions.has_suite)
-        .map_or(String::new(), |line| format!("; an assertion failed: {}", quoted(line)));
     (executions.has_load && passed + failed + unknown > 0)
-        .then(|| format!("as load, {passed} passed, {failed} failed, {unknown} had no known outcome{assertion}"))
+        .then(|| format!("as load, {passed} passed, {failed} failed, {unknown} had no known outcome"))
 }
 
 /// The latest start of the test's node, which may be the restart after the last fault.

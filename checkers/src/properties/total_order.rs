@@ -148,7 +148,7 @@ fn check_neighbours(mut finding: Finding, end: &HistoryEnd<'_>) -> Finding {
     // Other logs show which message belongs at the end of a hole (`presumed`). If the node never logged it, it may have
     // delivered or skipped it, so the result is unknown.
     let unlogged = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).has_ever_delivered(*id));
-    finding.unknown_if_held(gaps::unproven(unlogged.count() as u64, "skipped deliveries"))
+    finding.unknown_if_held(gaps::may_hide(unlogged.count() as u64, "skipped deliveries"))
 }
 
 /// Proves that a message has different neighbours at two nodes. Each [`Succession`] is two consecutive deliveries of a

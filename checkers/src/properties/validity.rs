@@ -20,14 +20,18 @@
 //! Deliveries may come from log files that lack lines, so an [`Absence`] grades each missing delivery. The grades are
 //! ordered by how certain it is that the delivery never happened:
 //! 1. Excused: the message may still be in flight, its sender crashed before acknowledging it (`SenderCrashed`), or its
-//!    line was plausibly lost. The property holds, but only a message in flight leaves it proven.
-//! 2. Inconclusive, from `Implausible` on: missing or unflushed lines could explain it, but an OK can't rest on that.
+//!    line was lost within the bounds of the description. The property holds.
+//! 2. Inconclusive, from `CutOff` on: missing or unflushed lines could explain it, but an OK can't rest on that.
 //!    The result is unknown.
 //! 3. `Proven`: a violation.
 
+use std::collections::BTreeSet;
+
+use crate::ledger::logs::BROADCAST;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::Reporting;
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Finding, HistoryEnd, Property};
@@ -85,11 +89,23 @@ impl Property for Validity {
         // Counts the messages that put the property to the test.
         let mut exercised = 0;
 
+        // The incarnations of senders with a message that may never have left, and the first of them whose later
+        // message did arrive.
+        let mut with_unsent = BTreeSet::new();
+        let mut sender_with_hole = None;
+
         for (id, entry) in ledger.messages.iter().filter(|(id, _)| is_owed(*id, end)) {
             let sender = entry.sender;
-            match find_violation(id, &receivers, end) {
+            let violation = find_violation(id, &receivers, end);
+            if violation.is_none() && with_unsent.contains(&(sender, entry.incarnation)) {
+                sender_with_hole.get_or_insert(sender);
+            }
+            match violation {
                 // The message may never have left: its sender crashed without acknowledging it.
-                Some(_) if ledger.may_be_unsent(id) => absences.add(Absence::SenderCrashed),
+                Some(_) if ledger.may_be_unsent(id) => {
+                    absences.add(Absence::SenderCrashed);
+                    with_unsent.insert((sender, entry.incarnation));
+                }
                 Some((violation, Absence::Proven)) => {
                     exercised += 1;
                     tally.add(Some(sender), ViolationKind::Independent, id.at() as u64, || (id, sender, violation));
@@ -102,15 +118,33 @@ impl Property for Validity {
         }
 
         // The acknowledgement of a lost message may be among the lost lines of its sender.
+        let mut perhaps_acknowledged = 0;
         for &(id, at) in &ledger.logs.sends.unanswered {
             let is_delivered = ledger.nodes.iter().any(|(_, state)| state.has_ever_delivered(id));
-            if !is_delivered && ledger.may_lack_lines_after(ledger.messages.get(id).sender, at.index) {
-                absences.add(Absence::LostLine);
+            let sender = ledger.messages.get(id).sender;
+            if !is_delivered && ledger.may_lack_lines_after(sender, at.index) {
+                match ledger.habits(sender).delay_ns {
+                    Some(_) => absences.add(Absence::LostLine),
+                    None => perhaps_acknowledged += 1,
+                }
             }
         }
+        let doubt = (perhaps_acknowledged > 0).then(|| {
+            let hint = if ledger.logs.monitor.is_some() { format!(" ({FLUSH_HINT})") } else { String::new() };
+            format!("sends that never arrived, and whose acknowledgement a log may lack: {perhaps_acknowledged}{hint}")
+        });
+
+        // An adapter reports acknowledgements, so what a crashed sender had not acknowledged was never owed. A log
+        // without them can't show whether the system lost a message from the middle of a sender's stream.
+        let is_from_logs = ledger.logs.has_deliveries || ledger.logs.declares(BROADCAST);
+        let untested = sender_with_hole.filter(|_| is_from_logs).map(|sender| {
+            let advice = "an `acknowledged` pattern shows which are owed";
+            format!("messages of {} are missing, and only its later crash excuses them ({advice})", end.name(sender))
+        });
 
         let tally = tally.map(|(id, sender, violation)| violation_proof(id, sender, violation, end));
-        end.finding_of_deliveries(tally, exercised, &absences).with_notes([ledger.logs.sends.failures()])
+        let finding = end.finding_of_deliveries(tally, exercised, &absences);
+        finding.in_doubt_if_held(doubt).untested_if_held(untested).with_notes([ledger.logs.sends.failures()])
     }
 }
 
@@ -144,8 +178,8 @@ impl Receivers {
 
         // Under gap-free order all nodes deliver prefixes of one sequence, so a node without an excuse must have
         // stopped just short of the message. That is suspicious but possible, so it weakens the best excuse to
-        // `Implausible` at most.
-        let weakened = most_certain.min(Absence::Implausible);
+        // `CutOff` at most.
+        let weakened = most_certain.min(Absence::CutOff);
         Some(least_certain.max(weakened))
     }
 }

@@ -18,13 +18,14 @@ use crate::header::{FORMAT, Header};
 /// The keys that every header has.
 const REQUIRED: [&str; 7] = ["format", "system", "nodes", "crashes", "faulty_max", "ok", "promises"];
 /// Optional keys.
-const OPTIONAL: [&str; 16] = [
+const OPTIONAL: [&str; 17] = [
     "requested",
     "beyond",
     "fanout",
     "refusals",
     "initially",
     "require",
+    "implied",
     "fifo_gaps",
     "availability_ppm",
     "settle_us",

@@ -110,7 +110,7 @@ fn overtaken(after_ms: u64, rules: Value, busy_ms: u64) -> (Judgement, bool) {
     history.nemesis("info", "late", json!({ "during_us": busy_ms * 1_000 }));
 
     let property = history.judge();
-    (property.judgement, property.unproven().is_some())
+    (property.judgement, property.reason.is_some_and(|note| note.contains("too close")))
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn a_confirmed_session_owes_what_is_sent_afterwards() {
 }
 
 #[test]
-fn a_long_loss_after_an_unconfirmed_session_is_not_proven() {
-    for (lost, is_unproven) in [(9, false), (10, true)] {
+fn a_long_loss_after_an_unconfirmed_session_is_a_doubt() {
+    for (lost, is_doubt) in [(9, false), (10, true)] {
         let mut history = Timed::new("fifo-order", &messaging(json!({ "subscriptions": "from-now" }), "forbidden"));
         history.node(1, "session", json!({}));
         history.now_ms = 101;
@@ -155,13 +155,13 @@ fn a_long_loss_after_an_unconfirmed_session_is_not_proven() {
         history.node(1, "deliver", json!(lost));
 
         let property = history.judge();
-        assert_eq!((property.judgement, property.unproven().is_some()), (Valid, is_unproven), "{property:?}");
+        assert_eq!(property.judgement, if is_doubt { Judgement::Unknown } else { Valid }, "{property:?}");
     }
 }
 
 #[test]
-fn a_loss_before_a_confirmed_session_is_not_proven_if_a_log_hides_its_time() {
-    for (sender, receiver, is_logged_later, first, is_unproven) in [
+fn a_loss_before_a_confirmed_session_is_a_doubt_if_a_log_hides_its_time() {
+    for (sender, receiver, is_logged_later, first, is_doubt) in [
         ("declared", "declared", false, 1, false),
         ("buffered", "declared", false, 1, true),
         ("declared", "buffered", false, 1, true),
@@ -188,8 +188,9 @@ fn a_loss_before_a_confirmed_session_is_not_proven_if_a_log_hides_its_time() {
         history.nemesis("info", "logs-read", json!({ "flushing": { "n0": sender, "n1": receiver } }));
 
         let property = history.judge();
-        let blames_a_log = property.unproven().is_some_and(|why| why.contains("hides whether they were owed"));
-        assert_eq!((property.judgement, blames_a_log), (Valid, is_unproven), "{property:?}");
+        let blames_a_log = property.reason.as_ref().is_some_and(|why| why.contains("hides whether they were owed"));
+        let expected = if is_doubt { Judgement::Unknown } else { Valid };
+        assert_eq!((property.judgement, blames_a_log), (expected, is_doubt), "{property:?}");
     }
 }
 

@@ -438,7 +438,7 @@ fn a_receiver_may_log_earlier_than_all_others() {
         let summary = json!({ "anonymous": true, "unlogged": 20 });
         judged_among(&["no-creation", "fifo-order"], &json!({}), &summary, lines).judgement
     };
-    assert_eq!(no_creation(4_302), Judgement::Valid);
+    assert_eq!(no_creation(4_302), Judgement::Unknown);
     assert_eq!(no_creation(3_000), Judgement::Invalid, "n2 logged what it sent a second later");
 }
 
@@ -453,12 +453,12 @@ fn a_lag_that_all_logs_share_excuses_no_invented_message() {
         judged_among(&["no-creation", "fifo-order"], &json!({}), &summary, lines).judgement
     };
     assert_eq!(no_creation(1_901), Judgement::Invalid, "n2 logged many broadcasts after it");
-    assert_eq!(no_creation(2_901), Judgement::Valid, "the kill can have cut off its line");
+    assert_eq!(no_creation(2_901), Judgement::Unknown, "the kill can have cut off its line");
 }
 
 #[test]
 fn a_buffered_line_that_comes_after_a_return_is_no_violation() {
-    for (flushing, judgement) in [("buffered", Judgement::Valid), ("declared", Judgement::Invalid)] {
+    for (flushing, judgement) in [("buffered", Judgement::Unknown), ("declared", Judgement::Invalid)] {
         let logs = json!({ "broadcast": ["n0"], "deliver": ["n1", "n2", "n3"] });
         let guarantees = json!({ "logs": logs, "watches_logs": true, "faulty_return": true });
         let mut history = Timed::new("agreement", &json!({ "settle_us": 1_000_000, "guarantees": guarantees }));
@@ -476,6 +476,5 @@ fn a_buffered_line_that_comes_after_a_return_is_no_violation() {
 
         let found = history.judge();
         assert_eq!(found.judgement, judgement, "{found:?}");
-        assert_eq!(found.unproven().is_some(), judgement == Judgement::Valid, "{found:?}");
     }
 }

@@ -93,7 +93,7 @@ fn overlap(until_ms: u64, guarantees: Value, excuse: impl Fn(&mut Timed)) -> (Ju
     history.node(1, "steps-down", json!({}));
 
     let property = history.judge();
-    (property.judgement, property.unproven().is_some())
+    (property.judgement, property.judgement == Valid && property.exercised == 0)
 }
 
 /// Adds a fault of a node that lasts for a second.
@@ -148,7 +148,7 @@ fn leaders_of_different_groups_are_no_rivals() {
 
 #[test]
 fn an_idle_leader_may_be_elected_again_without_stepping_down() {
-    for (claims_again, expected) in [(true, Valid), (false, Invalid)] {
+    for (claims_again, expected) in [(true, Unknown), (false, Invalid)] {
         let mut history = Timed::new(NAMES[0], &json!({}));
         for (time_ms, node, f) in
             [(0, 1, "leader"), (0, 1, "works"), (900, 2, "leader"), (900, 2, "works"), (4_000, 2, "works")]
@@ -161,7 +161,7 @@ fn an_idle_leader_may_be_elected_again_without_stepping_down() {
         }
         history.node(1, "works", json!({}));
         let property = history.judge();
-        assert_eq!((property.judgement, property.unproven().is_some()), (expected, claims_again));
+        assert_eq!(property.judgement, expected);
     }
 }
 

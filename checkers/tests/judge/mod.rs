@@ -36,6 +36,7 @@ mod served;
 mod service;
 mod sets;
 mod timed;
+mod timers;
 mod topics;
 mod twin;
 mod watches;

@@ -70,11 +70,11 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
     let idle = summary("idle", true);
     let folder = Path::new("c");
     expect![[r#"
-        INCONCLUSIVE: 2 of 2 runs: 1 OK, 1 hardly tested; hardly tested: shop: fifo
-        under kill (nodes answered 1 of 99 requests). Seed 7.
+        INCONCLUSIVE: 2 of 2 runs: 1 OK, 1 untested; untested: shop: fifo under kill
+        (nodes answered 1 of 99 requests). Seed 7.
 
-                    none           kill
-        shop: fifo  no run         hardly tested
+                    none      kill
+        shop: fifo  no run    untested
         ../fifo     held
     "#]]
     .assert_eq(&report::text(&idle, folder));
@@ -82,7 +82,7 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
     for shown in [report::failures(&idle, folder), junit::junit(&idle, folder), page(&idle, folder)] {
         assert!(shown.contains(WHY), "{shown}");
     }
-    assert!(junit::junit(&idle, folder).contains("<error message=\"hardly tested: "));
+    assert!(junit::junit(&idle, folder).contains("<error message=\"untested: "));
 }
 
 #[test]
@@ -223,10 +223,10 @@ fn of_runs(runs: &[(&str, &str)]) -> Summary {
 
 #[test]
 fn nothing_ran_only_if_there_was_no_run() {
-    assert!(report::closing(&of_runs(&[])).starts_with("NOTHING RAN: "));
+    assert!(report::closing(&of_runs(&[])).starts_with("NOTHING TO JUDGE: 0"));
     let idle = of_runs(&[("idle", WHY); 4]);
     assert!(report::closing(&idle).starts_with("NOTHING TO JUDGE: 4 runs"));
-    assert_eq!(idle.matrix[0].result(), "hardly tested 2/2");
+    assert_eq!(idle.matrix[0].result(), "untested 2/2");
 }
 
 #[test]

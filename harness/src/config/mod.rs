@@ -2,6 +2,7 @@
 
 pub(crate) mod diagnostic;
 pub(crate) mod durations;
+pub(crate) mod flushed;
 pub(crate) mod node_command;
 pub(crate) mod options;
 pub(crate) mod search;

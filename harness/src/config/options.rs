@@ -158,6 +158,19 @@ pub(crate) struct JudgeArgs {
     /// The share of requests that have to succeed if `availability` is required, in millionths.
     #[arg(skip)]
     pub availability_ppm: Option<u32>,
+    /// Those in `require` that the command has added by itself.
+    #[arg(skip)]
+    pub implied: Vec<String>,
+}
+
+impl JudgeArgs {
+    /// Checks these properties, unless the user has named some. They need not all be tested.
+    pub(crate) fn require_by_default(&mut self, names: impl Iterator<Item = String>) -> &mut Vec<String> {
+        self.require.get_or_insert_with(|| {
+            self.implied = names.collect();
+            self.implied.clone()
+        })
+    }
 }
 
 /// Whether FIFO order allows gaps.

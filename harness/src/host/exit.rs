@@ -5,13 +5,13 @@ use temblor_checkers::verdict::{Outcome, Verdict};
 /// How a command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Everything ran, and every promise held.
+    /// The promises were tested, and held.
     Clean = 0,
     /// A promised property was violated.
     Violation = 1,
     /// A wrong command line or plan file, or a missing path; detected before anything runs.
     Usage = 2,
-    /// A promise could not be judged, the history is incomplete, a requested fault had no effect, or a person
+    /// A promise is in doubt or untested, the history is incomplete, a requested fault had no effect, or a person
     /// interrupted the run.
     Inconclusive = 3,
     /// Nothing ran, or there was nothing to judge.
@@ -24,6 +24,17 @@ impl Exit {
     /// The process's exit code.
     pub fn code(self) -> u8 {
         self as u8
+    }
+
+    /// The first word of a result with this exit code.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Clean => "OK",
+            Self::Violation => "VIOLATION",
+            Self::Inconclusive => "INCONCLUSIVE",
+            Self::Nothing => "NOTHING TO JUDGE",
+            Self::Usage | Self::Failed => "FAILED",
+        }
     }
 
     /// The meaning of an exit code.

@@ -97,14 +97,27 @@ pub(crate) fn folded(text: &str, width: usize) -> Vec<String> {
     wrapped_lines(text, Options::new(width))
 }
 
-/// Fills each line with as many words as fit. Any whitespace between words becomes one space.
+/// Fills each line with as many words as fit. Any whitespace between words becomes one space. A setting in backticks
+/// stays on one line, so that it can be pasted.
 fn wrapped_lines(text: &str, options: Options<'_>) -> Vec<String> {
+    // The text has no other whitespace than spaces by then, so this can't be mistaken for one of its own.
+    const GLUE: &str = "\u{a0}";
+
     let words = Vec::from_iter(text.split_whitespace()).join(" ");
+    let parts = words.split('`').enumerate().map(|(index, part)| match index % 2 == 1 && part.contains(" = ") {
+        true => part.replace(' ', GLUE),
+        false => part.to_owned(),
+    });
+    let words = Vec::from_iter(parts).join("`");
     let options = options
         .wrap_algorithm(WrapAlgorithm::FirstFit)
         .word_separator(WordSeparator::AsciiSpace)
         .word_splitter(WordSplitter::NoHyphenation);
-    textwrap::wrap(&words, options).into_iter().filter(|line| !line.is_empty()).map(String::from).collect()
+    textwrap::wrap(&words, options)
+        .into_iter()
+        .filter(|line| !line.is_empty())
+        .map(|line| line.replace(GLUE, " "))
+        .collect()
 }
 
 /// A count with its noun: `1 frame`, `2 frames`.
@@ -219,6 +232,14 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_setting_stays_on_one_line() {
+        let filler = "word ".repeat(14);
+        assert!(
+            wrap(&format!("{filler}add `may-fail = [\"is down\"]`"), 0).ends_with("add\n`may-fail = [\"is down\"]`")
+        );
+    }
 
     #[test]
     fn a_name_that_is_nearly_right_is_suggested() {

@@ -2,7 +2,6 @@
 
 pub(crate) mod bug_report;
 pub(crate) mod diagram;
-pub(crate) mod excused_losses;
 pub(crate) mod explanation;
 pub(crate) mod html;
 pub(crate) mod log_excerpt;
@@ -13,6 +12,5 @@ pub(crate) mod reading;
 pub(crate) mod roster;
 pub(crate) mod serve;
 pub(crate) mod summary;
-pub(crate) mod unexercised;
 pub(crate) mod verdict_json;
 pub(crate) mod violations;

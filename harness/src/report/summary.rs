@@ -2,22 +2,20 @@
 //! closing line.
 //!
 //! A property that did not hold is only a violation if the system promises it in this run. An OK names the promises
-//! that were not exercised.
+//! that are untested.
 
 mod properties;
 mod witnesses;
 
 use std::fmt::Write as _;
 
-use temblor_checkers::copies;
 use temblor_checkers::isolation;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
+use temblor_checkers::tested::Tested;
 use temblor_checkers::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 use temblor_workloads::faults::{FAULTS, FaultEntry};
 
 use crate::host::text::{counted, listed, verdict_first, wrap};
-use crate::report::excused_losses;
-use crate::report::unexercised::{IMPLIED, Promises};
 use crate::store::ranking::names;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -141,19 +139,7 @@ pub(crate) fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bo
 /// The closing line, with the outcome in words, not only as a colour.
 pub fn closing(verdict: &Verdict) -> String {
     let text = match &verdict.outcome {
-        Outcome::Clean if !is_tested(verdict) => {
-            format!("OK, but untested: nothing in this history could have violated {}.", promise_names(verdict))
-        }
-        Outcome::Clean => match excused_losses::of_run(verdict) {
-            Some(caveat) => {
-                format!("OK, but {caveat}. Every other promised property held{}.", unexercised_clause(verdict))
-            }
-            None => format!(
-                "OK: every promised property held{}.{}",
-                unexercised_clause(verdict),
-                broadcast_classification(verdict)
-            ),
-        },
+        Outcome::Clean => return passed(verdict),
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
         Outcome::Inconclusive(reasons) => format!("INCONCLUSIVE: {}.", reasons.join("; ")),
         Outcome::Nothing(reason) => format!("NOTHING TO JUDGE: {reason}."),
@@ -161,59 +147,32 @@ pub fn closing(verdict: &Verdict) -> String {
     wrap(&text, 0)
 }
 
+/// The closing line of a run that is OK, and a line with its untested promises if it has any.
+fn passed(verdict: &Verdict) -> String {
+    let promises = Tested::of(verdict);
+    let untested = promises.untested();
+    let result = match untested[..] {
+        [] => "every promised property held",
+        _ if promises.is_nothing_tested() => "no promise was violated",
+        _ => "every tested promise held",
+    };
+    let mut text = wrap(&format!("OK: {result}.{}", broadcast_classification(verdict)), 0);
+    if !untested.is_empty() {
+        text += &format!("\n{}", wrap(&format!("untested: {}", untested.join(", ")), 2));
+    }
+    text
+}
+
 /// The sentence that names the kinds of broadcast that the deliveries fit. Empty if there are none, if a promised
-/// order was never exercised, or if the run is about transactions.
+/// order is untested, or if the run is about transactions.
 fn broadcast_classification(verdict: &Verdict) -> String {
     let models = verdict.classification.iter().filter(|model| !model.ends_with("none")).map(String::as_str);
     let models: Vec<&str> = models.collect();
-    let has_untested_order = Promises::of(verdict).unexercised().iter().any(|name| ORDERS.contains(name));
+    let has_untested_order = Tested::of(verdict).untested().iter().any(|name| ORDERS.contains(name));
     if models.is_empty() || has_untested_order || strongest_isolation(verdict).is_some() {
         return String::new();
     }
     format!(" The deliveries are consistent with {} broadcast.", models.join(" and "))
-}
-
-/// Turns "OK, but untested" into "nothing to judge".
-pub(crate) fn fail_if_untested(verdict: &mut Verdict) {
-    if verdict.outcome == Outcome::Clean && !is_tested(verdict) {
-        verdict.outcome =
-            Outcome::Nothing(format!("nothing in this history could have violated {}", promise_names(verdict)));
-    }
-}
-
-/// The end of an OK's sentence, which names the promises that nothing could have violated.
-fn unexercised_clause(verdict: &Verdict) -> String {
-    match Promises::of(verdict).unexercised()[..] {
-        [] => String::new(),
-        [name @ copies::PROPERTY] => format!(", but {name} was not exercised: no compared copy had changed"),
-        [name] => format!(", but {name} was not exercised: nothing in this history could have violated it"),
-        [ref names @ .., last] => {
-            format!(
-                ", but {} and {last} were not exercised: nothing in this history could have violated them",
-                names.join(", ")
-            )
-        }
-    }
-}
-
-/// Whether any promised property could have failed.
-pub(crate) fn is_tested(verdict: &Verdict) -> bool {
-    meaningful_promises(verdict).any(|property| property.exercised > 0) || meaningful_promises(verdict).next().is_none()
-}
-
-fn promise_names(verdict: &Verdict) -> String {
-    listed(meaningful_promises(verdict).map(|property| property.property.as_str()))
-}
-
-/// The promises whose checks show that a run has tested something.
-fn meaningful_promises(verdict: &Verdict) -> impl Iterator<Item = &PropertyVerdict> {
-    let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
-    promised.filter(|property| match property.property.as_str() {
-        // This only counts if a fault took effect. Otherwise the first election gives a leader in any case.
-        "eventual-leadership" => !verdict.counts.hits.is_empty(),
-        // Every system implicitly promises not to crash (`survives`) and to serve again after faults (`recovers`).
-        name => !IMPLIED.contains(&name),
-    })
 }
 
 fn request_counts(counts: &Counts) -> String {

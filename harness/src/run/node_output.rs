@@ -26,8 +26,18 @@ const POSITION_MAX: u64 = u32::MAX as u64;
 /// The longest excerpt of an invalid line, in bytes.
 const EXCERPT_MAX: usize = 200;
 /// The events of a node that only the harness may report.
-const RESERVED: &[&str] =
-    &["start", "exit", "nonsense", "silent", "flood", "breach", "forbidden-line", "process-exit", "process-start"];
+const RESERVED: &[&str] = &[
+    "start",
+    "exit",
+    "nonsense",
+    "silent",
+    "flood",
+    "breach",
+    "forbidden-line",
+    "dead-thread",
+    "process-exit",
+    "process-start",
+];
 
 /// A message from a node to the harness or a client.
 #[derive(Clone, Debug, PartialEq)]

@@ -142,6 +142,11 @@ impl<'a> Run<'a> {
         self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
     }
 
+    /// Whether the executor reports when tests use the system. A script has to do that too.
+    pub(crate) fn watches_test_traffic(&self) -> bool {
+        self.tracks_test_traffic() || self.layout.tests.iter().any(|test| test.when == When::Script)
+    }
+
     pub(crate) fn compares_replicas(&self) -> bool {
         !self.layout.replicas.groups.is_empty() && judges(self.task.header, copies::PROPERTY)
     }

@@ -222,6 +222,13 @@ pub(crate) fn complete(spec: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &E
     write_page(folder, &history, record.verdict())
 }
 
+/// Stores a verdict that has been changed to stand for several runs.
+pub(crate) fn store_restated(record: &RunRecord) -> Result<()> {
+    let folder = &record.folder;
+    RunFile { reasons: record.verdict.reasons.clone(), ..RunFile::read(folder.path()) }.write(folder)?;
+    write_verdict(folder, &History::open(folder.path())?, record.verdict())
+}
+
 /// The first line of the run's history, which tells the checker what the system promises.
 pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
     let mut header = system.header_on(plan, *executor, options)?;

@@ -138,6 +138,11 @@ impl FailureKind {
     }
 }
 
+/// Whether clients raise this type for a connection that fails.
+pub(super) fn is_connection_type(name: &str) -> bool {
+    has_word(CONNECTION_TYPES, name)
+}
+
 /// The name of the exception that a line begins with, without its module.
 pub(super) fn exception_type(line: &str) -> Option<&str> {
     let (path, rest) =
@@ -146,7 +151,7 @@ pub(super) fn exception_type(line: &str) -> Option<&str> {
     let is_named = ["Error", "Exception", "Rendezvous"].iter().any(|end| name.ends_with(end))
         || path.contains("exceptions.")
         || path.contains("errors.")
-        || has_word(CONNECTION_TYPES, name);
+        || is_connection_type(name);
     (is_named && (rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ["))).then_some(name)
 }
 

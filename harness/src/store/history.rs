@@ -347,7 +347,12 @@ pub(crate) fn options(args: &JudgeArgs) -> Result<Options> {
         Gaps::Forbidden => FifoGaps::Forbidden,
         Gaps::Allowed => FifoGaps::Allowed,
     });
-    let options = Options { require: args.require.clone(), fifo_gaps, availability_ppm: args.availability_ppm };
+    let options = Options {
+        require: args.require.clone(),
+        implied: args.implied.clone(),
+        fifo_gaps,
+        availability_ppm: args.availability_ppm,
+    };
     // This judge is built only to validate the names of the properties.
     Judge::new(None, &options).map_err(|error| usage(unknown_property(&error)))?;
     Ok(options)
@@ -369,9 +374,10 @@ pub(crate) fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
         FifoGaps::Forbidden => Gaps::Forbidden,
         FifoGaps::Allowed => Gaps::Allowed,
     });
+    let implied = if args.require.is_some() { args.implied.clone() } else { original.implied };
     let require = args.require.clone().or(original.require);
     let availability_ppm = original.availability_ppm;
-    Ok(JudgeArgs { require, fifo_gaps: args.fifo_gaps.or(fifo_gaps), json: args.json, availability_ppm })
+    Ok(JudgeArgs { require, implied, fifo_gaps: args.fifo_gaps.or(fifo_gaps), json: args.json, availability_ppm })
 }
 
 /// stdin can be read only once, so it is copied to a file without a name, which disappears with this process.

@@ -1,4 +1,4 @@
-//! Lists the distinct failures of load commands under faults. They are not violations, but one of them may be a bug.
+//! Lists the distinct failures of load commands under faults. Each is a doubt, unless it is a connection error or accepted.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::host::text::{clipped, harmless, wrap};
 /// The most distinct failures of each kind that are kept.
 const LISTED_MAX: usize = 50;
 /// How much of a message a suggested pattern has, in characters.
-const PATTERN_MAX: usize = 40;
+const PATTERN_MAX: usize = 60;
 
 /// The distinct failures of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub(crate) struct LoadFailures(Vec<LoadFailure>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadFailure {
     pub kind: FailureKind,
+    /// Whether `may-fail` matches it.
+    #[serde(default, rename = "accepted", skip_serializing_if = "std::ops::Not::not")]
+    pub is_accepted: bool,
     /// The name of the load command. Empty in the overflow entry, which counts all failures beyond [`LISTED_MAX`].
     pub test: String,
     pub case: String,
@@ -42,15 +45,22 @@ impl LoadFailures {
             new.case.clear();
         }
         let words = template(&new.message);
-        let listed_count = self.0.iter().filter(|failure| failure.kind == new.kind).count();
+        let listed_count =
+            self.0.iter().filter(|failure| (failure.kind, failure.is_accepted) == (new.kind, new.is_accepted)).count();
         let is_same = |failure: &&mut LoadFailure| {
-            (failure.kind, &failure.test, &failure.case) == (new.kind, &new.test, &new.case)
+            (failure.kind, failure.is_accepted, &failure.test, &failure.case)
+                == (new.kind, new.is_accepted, &new.test, &new.case)
                 && (failure.message == new.message || template(&failure.message) == words)
         };
         match self.0.iter_mut().find(is_same) {
             Some(same) => same.count = same.count.saturating_add(new.count),
             None if listed_count < LISTED_MAX || new.test.is_empty() => self.0.push(new),
-            None => self.add(LoadFailure { kind: new.kind, count: new.count, ..LoadFailure::default() }),
+            None => self.add(LoadFailure {
+                kind: new.kind,
+                is_accepted: new.is_accepted,
+                count: new.count,
+                ..LoadFailure::default()
+            }),
         }
     }
 
@@ -58,38 +68,53 @@ impl LoadFailures {
         others.0.iter().cloned().for_each(|failure| self.add(failure));
     }
 
-    /// A list for each kind, with the `fail-on` line that would make a failed assertion a violation.
+    /// The lists of doubts, of accepted failures and of connection errors.
     pub(crate) fn text(&self) -> String {
-        let mut text = String::new();
-        for (kind, heading) in [
-            (FailureKind::Assertion, "Failed assertions in load tests. To enforce one, add it to the `during` test:"),
-            (FailureKind::Error, "Other failures in load tests:"),
-            (FailureKind::Connection, "Connection errors in load tests:"),
-        ] {
-            let lines = String::from_iter(self.0.iter().filter(|failure| failure.kind == kind).map(LoadFailure::text));
-            text.extend((!lines.is_empty()).then(|| format!("{}\n{lines}", wrap(heading, 0))));
-        }
-        text
+        let doubts = "Failures in load tests. Add each pattern to the test's `fail-on` if it shows a bug, and to its \
+                      `may-fail` if not:";
+        let list = |heading: &str, is_listed: fn(&LoadFailure) -> bool| {
+            let mut failures = Vec::from_iter(self.0.iter().filter(|failure| is_listed(failure)));
+            failures.sort_by_key(|failure| failure.kind);
+            let lines = String::from_iter(failures.into_iter().map(LoadFailure::text));
+            if lines.is_empty() { lines } else { format!("{}\n{lines}", wrap(heading, 0)) }
+        };
+        [
+            list(doubts, LoadFailure::is_doubt),
+            list("Failures in load tests that `may-fail` accepts:", |failure| {
+                failure.is_accepted && failure.kind != FailureKind::Connection
+            }),
+            list("Connection errors in load tests:", |failure| failure.kind == FailureKind::Connection),
+        ]
+        .concat()
     }
 }
 
 impl LoadFailure {
+    fn is_doubt(&self) -> bool {
+        self.kind != FailureKind::Connection && !self.is_accepted
+    }
+
     fn text(&self) -> String {
-        let Self { kind, test, case, message, count } = self;
+        let Self { test, case, message, count, .. } = self;
         if test.is_empty() {
             return format!("  and {count} more\n");
         }
-        let case = if case.is_empty() { String::new() } else { format!("{case}: ") };
-        let line = wrap(&harmless(&format!("{count}x {test}: {case}{}", clipped(message, 200))), 4);
-        if *kind != FailureKind::Assertion {
+        let name = if case.is_empty() { String::new() } else { format!("{case}: ") };
+        let line = wrap(&harmless(&format!("{count}x {test}: {name}{}", clipped(message, 200))), 4);
+        if !self.is_doubt() {
             return format!("  {line}\n");
         }
-
-        // Suggest a pattern from the beginning of the message, before any data that it quotes.
-        let beginning =
-            message.split(['[', '{', '\'', '"']).next().filter(|words| !words.is_empty()).unwrap_or(message);
-        let words = String::from_iter(template(beginning).chars().take(PATTERN_MAX));
-        let pattern = serde_json::json!(format!("{case}{words}").trim_end());
-        format!("  {line}\n    fail-on = [{}]\n", harmless(&pattern.to_string()))
+        let pattern = serde_json::json!(pattern_for(case, message));
+        format!("  {line}\n    pattern: {}\n", harmless(&pattern.to_string()))
     }
+}
+
+/// A pattern for `fail-on` or `may-fail`: the case, and the beginning of the message without its numbers and ids.
+pub(crate) fn pattern_for(case: &str, message: &str) -> String {
+    // The data that a message quotes varies, but the type of an exception alone would match too much.
+    let beginning = message.split(['[', '{', '\'', '"']).next().unwrap_or(message);
+    let has_own_words = beginning.rsplit(": ").next().is_some_and(|words| words.split_whitespace().count() > 1);
+    let words = String::from_iter(template(if has_own_words { beginning } else { message }).chars().take(PATTERN_MAX));
+    let name = if case.is_empty() { String::new() } else { format!("{case}: ") };
+    format!("{name}{words}").trim_end().to_owned()
 }

@@ -293,6 +293,7 @@ impl System {
             // The initial value of a register.
             initially: workloads::of(self.asks()).next().and_then(|workload| (workload.initially)()),
             require: None,
+            implied: Vec::new(),
             fifo_gaps: self.real().and_then(|real| real.description.gaps),
             availability_ppm: None,
             // The deadline for serving again after the heal; `None` if clients don't keep asking.
@@ -405,7 +406,10 @@ impl System {
 
     /// How long the system's nodes may take to agree after the heal, in ms: from the plan, or from the model.
     pub fn bound_ms(&self, plan: &Plan) -> u64 {
-        plan.settle_us.map_or(self.model.bound_ms, |settle_us| settle_us / 1_000)
+        // A logger on a timer shows the agreement only after its delay.
+        let processes = self.real().into_iter().flat_map(|real| &real.description.process);
+        let delay_us = processes.filter_map(|process| process.flushed?.delay_us()).max().unwrap_or(0);
+        plan.settle_us.map_or(self.model.bound_ms, |settle_us| settle_us / 1_000) + delay_us.div_ceil(1_000)
     }
 
     /// The system's display name: `fifo over best-effort`.

@@ -1,20 +1,17 @@
 //! Decides what a plan needs besides processes: machines, served disks and separate clocks. Also checks that the
 //! executor and the host can provide those.
 
-use std::sync::Once;
-
 use anyhow::Result;
-use temblor_workloads::faults::{FAULTS, name_of};
-use temblor_workloads::plan::Profile;
-use temblor_workloads::plan::{Disk, Kind, Plan};
+use temblor_workloads::draw::{Wishes, spelled_out};
+use temblor_workloads::faults::{FAULTS, FaultEntry, name_of};
+use temblor_workloads::plan::{Aim, Disk, Kind, Plan, Profile};
 use temblor_workloads::setting::Setting;
 
 use super::System;
 use crate::config::options::Executor;
 use crate::host::exit::usage;
 use crate::host::info::is_temblor;
-use crate::host::terminal::note;
-use crate::host::text::{and_listed, wrap};
+use crate::host::text::and_listed;
 use crate::systems::daemons::test_commands::When;
 use crate::testbed::clock;
 use crate::testbed::disk::served;
@@ -105,24 +102,56 @@ impl System {
     }
 }
 
-/// Removes the faults that this host can't inject from `all`, and reports that once.
-pub(crate) fn leave_out_impossible(setting: &mut Setting) {
-    static REPORTED: Once = Once::new();
-    let mut notes = Vec::new();
+/// Faults that a system claims to survive, and that this host can't inject.
+struct Impossible {
+    classes: &'static [&'static str],
+    /// Those of the faults that the user has chosen.
+    chosen: Vec<&'static str>,
+    why: String,
+}
+
+/// The chosen faults that this host can't inject. It has none if nothing else was chosen, because that is an error.
+fn impossible_faults(setting: &Setting, options: &Wishes) -> Vec<Impossible> {
+    let names = Vec::from_iter(options.nemesis.iter().map(|name| Aim::split(name.trim()).0));
+    let mut all = Vec::new();
     for classes in [&["disk", "io"][..], &["clock"]] {
         let claimed = FAULTS.iter().filter(|fault| classes.contains(&fault.class) && setting.claims(fault.name));
-        let claimed: Vec<&str> = claimed.map(|fault| fault.name).collect();
-        if !claimed.is_empty()
+        let is_chosen = |fault: &&FaultEntry| ["all", fault.class, fault.name].iter().any(|name| names.contains(name));
+        let chosen = Vec::from_iter(claimed.filter(is_chosen).map(|fault| fault.name));
+        if !chosen.is_empty()
             && let Some(why) = why_unavailable(classes[0])
         {
-            setting.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
-            notes.push(format!("`all` skips {}: {why}", and_listed(claimed.into_iter())));
+            all.push(Impossible { classes, chosen, why });
         }
     }
+    if possible_names(&all, options).is_empty() { Vec::new() } else { all }
+}
 
-    if !notes.is_empty() {
-        REPORTED.call_once(|| notes.iter().for_each(|text| note(&wrap(text, 2))));
-    }
+/// The entries of `--nemesis` that name none of these faults.
+fn possible_names(impossible: &[Impossible], options: &Wishes) -> Vec<String> {
+    let is_impossible =
+        |name: &str| impossible.iter().any(|set| set.classes.contains(&name) || set.chosen.contains(&name));
+    options.nemesis.iter().filter(|name| !is_impossible(Aim::split(name.trim()).0)).cloned().collect()
+}
+
+/// Takes the chosen faults that this host can't inject out of a setting, and returns the options without them.
+pub(crate) fn leave_out_impossible(setting: &mut Setting, options: &Wishes) -> Wishes {
+    let impossible = impossible_faults(setting, options);
+    setting.unavailable.extend(impossible.iter().flat_map(|set| set.classes).map(|class| (*class).to_owned()));
+    Wishes { nemesis: possible_names(&impossible, options), ..options.clone() }
+}
+
+/// A sentence for each kind of chosen faults that this host can't inject, with the two remedies.
+pub(crate) fn skipped_faults(setting: &Setting, options: &Wishes) -> Vec<String> {
+    let mut possible = setting.clone();
+    let possible_options = leave_out_impossible(&mut possible, options);
+    let nemesis = spelled_out(&possible, &possible_options).join(",");
+    let sentence = |Impossible { chosen, why, .. }| {
+        let (verb, pronoun) = if chosen.len() == 1 { ("is", "it") } else { ("are", "them") };
+        let names = and_listed(chosen.into_iter());
+        format!("{names} {verb} untested: {why}; to leave {pronoun} out, use --nemesis {nemesis}")
+    };
+    impossible_faults(setting, options).into_iter().map(sentence).collect()
 }
 
 /// Whether this host can serve disks.

@@ -23,7 +23,8 @@ use crate::systems::daemons::RealSystem;
 impl Check {
     /// Makes the runs, one after the other.
     pub(super) fn run_on_machines(&self) -> Result<Passed> {
-        self.run_seeds(Policy::CHECK_ON_MACHINES, &|seed| self.attempt_on_machines(seed))
+        // `temblor run` repeats a late run and draws further plans by itself.
+        self.run_seeds(Policy::ONCE, None, &|seed, _| self.attempt_on_machines(seed))
     }
 
     /// Runs the plan of a seed once. A violation is an error.

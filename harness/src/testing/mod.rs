@@ -57,12 +57,13 @@ use crate::host::text::{counted, quoted_path};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::engine::cause::main_cause;
-use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::pool::Pool;
 use crate::runner::engine::scheduler::{Policy, Request};
-use crate::runner::engine::settings::{RunSettings, Runner};
+use crate::runner::engine::scope::Scope;
+use crate::runner::engine::settings::{RunSettings, Runner, outcome_of};
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
 use crate::runner::execution::{ExecutedRun, INIT_TIMEOUT_US};
+use crate::runner::sources::further::Further;
 use crate::runner::sources::generator::draw_for;
 use crate::runner::trial::first_failure;
 use crate::store::record::RunRecord;
@@ -295,19 +296,28 @@ impl Check {
         };
         let runner = &settings.runner()?;
         // In virtual time, another attempt would give the same history.
-        let policy = if self.executor == Executor::Processes { Policy::CHECK_ON_PROCESSES } else { Policy::ONCE };
-        self.run_seeds(policy, &|seed| self.attempt(runner, seed))
+        let policy = if self.executor == Executor::Processes { Policy::CHECK } else { Policy::ONCE };
+        let (nodes, options) = self.nodes_and_options(&runner.settings.system)?;
+        let scope = self.plan.is_none().then(|| Scope::of_drawn_plans(&runner.settings.system, nodes, &options));
+        self.run_seeds(policy, scope.as_ref(), &|seed, further| self.attempt(runner, seed, further))
     }
 
-    /// Runs the plan of a seed once, in this process. A violation is an error.
-    fn attempt(&self, runner: &Runner, seed: u64) -> Result<Attempt> {
-        let plan = self.drawn(&runner.settings.system, seed)?;
+    /// Runs the plan of a seed, or a further one, once in this process. A violation is an error.
+    fn attempt(&self, runner: &Runner, seed: u64, further: Option<&Further<'_>>) -> Result<Attempt> {
+        let system = &runner.settings.system;
+        let plan = match further {
+            Some(further) => {
+                let (nodes, options) = self.nodes_and_options(system)?;
+                further.draw(self.executor, system, nodes, &options, |_| ())?
+            }
+            None => self.drawn(system, seed)?,
+        };
         let mut run = self.execute(runner, &plan)?;
         match run.exit() {
             Exit::Failed => Err(run.failures.remove(0)),
             Exit::Violation => Err(self.violated(runner, &plan, &run.record)?),
             _ => Ok(Attempt {
-                outcome: RunOutcome::of(&run.record.verdict),
+                outcome: outcome_of(&run, system),
                 folder: run.record.path().to_owned(),
                 verdict: run.record.verdict,
             }),
@@ -333,11 +343,16 @@ impl Check {
             upgrade::require_upgrade(&mut plan, path, self.node.as_ref())?;
             return Ok(plan);
         }
+        let (nodes, options) = self.nodes_and_options(system)?;
+        draw_for(self.executor, system, nodes, &options, seed)
+    }
+
+    fn nodes_and_options(&self, system: &System) -> Result<(Vec<String>, Wishes)> {
         let nodes = (1..=self.nodes.unwrap_or(3)).map(|number| format!("n{number}")).collect();
         let first = temblor_workloads::workloads::of(system.asks()).next().expect("there is one for each");
         let workload = self.workload.clone().unwrap_or_else(|| first.name.to_owned());
         let nemesis = system.with_upgrade(&self.wishes.nemesis, self.node.as_ref())?;
-        draw_for(self.executor, system, nodes, &Wishes { workload, nemesis, ..self.wishes.clone() }, seed)
+        Ok((nodes, Wishes { workload, nemesis, ..self.wishes.clone() }))
     }
 
     fn execute(&self, runner: &Runner, plan: &Plan) -> Result<ExecutedRun> {

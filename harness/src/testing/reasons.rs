@@ -7,6 +7,7 @@ use std::path::Path;
 use expect_test::expect;
 use serde_json::json;
 use temblor_checkers::verdict::{Outcome, Standing};
+use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Plan;
 
 use super::Check;
@@ -15,17 +16,22 @@ use crate::campaign::records::draft::Draft;
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::record::Line;
+use crate::campaign::reports::report::closing;
 use crate::campaign::reports::summary::Summary;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 use crate::host::exit::Exit;
 use crate::runner::engine::cause::causes_in;
+use crate::runner::engine::evidence::Evidence;
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::scheduler::Policy;
-use crate::runner::engine::tally::{Tally, Tolerance};
+use crate::runner::engine::scope::Scope;
+use crate::runner::engine::tally::Tally;
+use crate::runner::sources::explore::outcome_of_state;
+use crate::runner::sources::further::Further;
 use crate::store::record::examples::Example;
 
-const REASONS: [&str; 12] = [
+const REASONS: [&str; 14] = [
     "never-started",
     "wrong-set-up",
     "nothing-happened",
@@ -35,6 +41,8 @@ const REASONS: [&str; 12] = [
     "faults-missed-tests",
     "hidden-by-faults",
     "no-events",
+    "untested",
+    "in-doubt",
     "cut-short",
     "unresolved",
     "unknown",
@@ -67,9 +75,10 @@ fn add_noise(example: &mut Example, salt: usize) {
 }
 
 fn exit_of_series(runs: &[&Example]) -> u8 {
-    let mut tally = Tally::new(Tolerance::RUNS);
+    let mut tally = Tally::default();
     for Example { record, .. } in runs {
-        tally.add(&RunOutcome::with_exit(&record.verdict, Exit::from(record.verdict())));
+        let outcome = RunOutcome::with_exit(&record.verdict, Exit::from(record.verdict()));
+        tally.add(&outcome, &Evidence::of(&record.verdict, &outcome, &Scope::default()));
     }
     tally.exit().code()
 }
@@ -99,19 +108,19 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
 
 fn result_of_check(runs: &[&Example]) -> &'static str {
     let results = tempfile::tempdir().unwrap();
-    let attempt = |seed: u64| {
+    let attempt = |seed: u64, _: Option<&Further<'_>>| {
         let record = &runs[seed as usize].record;
         let folder = tempfile::tempdir_in(results.path())?.keep();
         Ok(Attempt { outcome: RunOutcome::of(&record.verdict), verdict: record.verdict().clone(), folder })
     };
     let check = Check::by("fifo").seeds(0..=runs.len() as u64 - 1).results(results.path());
-    if check.run_seeds(Policy::ONCE, &attempt).is_ok() { "ok" } else { "fails" }
+    if check.run_seeds(Policy::ONCE, None, &attempt).is_ok() { "ok" } else { "fails" }
 }
 
 fn state_of_exploration(run: &Example) -> &'static str {
-    match Tolerance::EXPLORE.apply(RunOutcome::of(&run.record.verdict)) {
+    match outcome_of_state(&run.record.verdict) {
         RunOutcome::Ok => "held",
-        RunOutcome::Untested { .. } => "untested",
+        RunOutcome::Untested(_) => "untested",
         RunOutcome::NoVerdict(_) => "undecided",
         RunOutcome::Failed | RunOutcome::Expected => "failed",
     }
@@ -155,20 +164,51 @@ fn each_example_has_its_reason() {
 fn all_commands_agree_on_what_each_reason_means() {
     expect![[r#"
                              runs campaign search Check       explore
-        never-started        0/4  0/4      0/4    fails/fails undecided
+        never-started        3/4  3/4      3/4    fails/fails undecided
         wrong-set-up         0/4  0/4      0/4    ok/fails    undecided
         nothing-happened     0/4  0/4      0/4    ok/fails    undecided
-        too-few-answers      0/3  0/4      0/4    ok/fails    held
-        no-fault-had-effect  0/3  0/4      0/4    ok/fails    held
-        no-effect            0/3  0/4      0/4    ok/fails    held
-        faults-missed-tests  0/3  0/4      0/4    ok/fails    held
-        hidden-by-faults     0/3  0/4      0/4    ok/fails    held
-        no-events            0/3  0/4      0/4    ok/fails    untested
+        too-few-answers      0/3  0/3      0/3    ok/fails    held
+        no-fault-had-effect  0/3  0/3      0/3    ok/fails    held
+        no-effect            0/3  0/3      0/3    ok/fails    held
+        faults-missed-tests  0/3  0/3      0/3    ok/fails    held
+        hidden-by-faults     0/3  0/3      0/3    ok/fails    held
+        no-events            0/3  0/3      0/3    ok/fails    untested
+        untested             3/3  3/3      3/3    fails/fails held
+        in-doubt             3/3  3/3      3/3    fails/fails undecided
         cut-short            3/3  3/3      3/3    fails/fails undecided
         unresolved           3/3  3/3      3/3    fails/fails undecided
         unknown              3/3  3/3      3/3    fails/fails undecided
     "#]]
     .assert_eq(&table(false));
+}
+
+#[test]
+fn every_command_gives_the_same_runs_the_same_result() {
+    let kinds = Vec::from_iter(REASONS.into_iter().chain(["clean", "violation"]));
+    let example =
+        |kind: &&str| if *kind == "violation" { Example::of_exit("code 1") } else { Example::of_reason(kind) };
+    let examples = Vec::from_iter(kinds.iter().map(example));
+
+    // Each example by itself, and then random lists of them.
+    let mut rng = Generator::new(1);
+    let alone = (0..kinds.len()).map(|index| vec![index]);
+    let mixed = (0..150).map(|_| Vec::from_iter((0..rng.random_range(2..5)).map(|_| rng.random_range(0..kinds.len()))));
+    // This example requires other promises than the rest, so no command would have it beside them.
+    let mixed = mixed.filter(|indexes| indexes.iter().all(|index| kinds[*index] != "untested"));
+    for indexes in alone.chain(mixed) {
+        let runs = Vec::from_iter(indexes.iter().map(|index| &examples[*index]));
+        let names = Vec::from_iter(indexes.iter().map(|index| kinds[*index]));
+        let exit = exit_of_series(&runs);
+        if let [run] = runs[..] {
+            assert_eq!(Exit::from(run.record.verdict()).code(), exit, "{names:?}");
+        }
+        for is_search in [false, true] {
+            let summary = summary(&runs, is_search);
+            assert_eq!(summary.exit, exit, "{names:?}: {:?}", summary.reasons);
+            assert!(closing(&summary).starts_with(Exit::of_code(exit).word()), "{names:?}");
+        }
+        assert_eq!(result_of_check(&runs) == "ok", exit == 0, "{names:?}");
+    }
 }
 
 #[test]

@@ -13,17 +13,19 @@ const NIGHT: &str = "seed = 1\nruns = 60\ncanary = false\n[[scenario]]\nsystems 
     executors = ['sim']\nnodes = [3]\ntime-limit = '300ms'\nrate = 5\n";
 
 #[apply(trial!)]
-fn a_run_without_deliveries_is_hardly_tested_in_every_command() {
+fn a_run_without_deliveries_is_untested_in_every_command() {
     let temblor = Temblor::new();
     let series = temblor.run(&format!("{SHORT} --seed 1 --runs 40")).expect(0);
     assert!(series.out_has("no node reported `deliver`"), "{}", series.said());
-    assert!(series.out_has("hardly tested") && !series.out_has("without a verdict"));
+    assert!(series.out_has(" untested") && !series.out_has(" inconclusive"));
 
-    // It does not pass by itself, or as one of a few.
+    // By itself, it passes only with a further plan.
     let line = series.out.split("seed ").find(|line| line.contains("`deliver`")).unwrap();
     let seed: u64 = line.split(':').next().unwrap().parse().unwrap();
-    temblor.run(&format!("{SHORT} --seed {seed}")).expect(3);
-    temblor.run(&format!("{SHORT} --seed {seed} --runs 5")).expect(3);
+    assert!(temblor.run(&format!("{SHORT} --seed {seed}")).expect(0).err.contains("drawing another plan"));
+    let plan = temblor.run(&format!("{SHORT} --seed {seed}").replacen("run", "plan", 1));
+    temblor.write("plan.json", plan.expect(0).out);
+    temblor.run("run fifo-total -x sim --plan plan.json").expect(3);
 
     temblor.write("night.toml", NIGHT);
     temblor.run("campaign night.toml").expect(0);
@@ -34,25 +36,24 @@ fn a_run_without_deliveries_is_hardly_tested_in_every_command() {
         check.time_limit(std::time::Duration::from_millis(300)).results(temblor.file("checks"))
     };
     assert!(check().seeds(1..=40).run().runs < 40);
-    let alone = check().seeds(seed..=seed).try_run().unwrap_err().to_string();
+    let alone = check().plan(temblor.file("plan.json")).try_run().unwrap_err().to_string();
     assert!(alone.contains("no node reported `deliver`"), "{alone}");
 }
 
 #[apply(trial!)]
-fn a_run_that_exercised_no_promise_is_untested_in_every_command() {
+fn a_check_of_the_setup_passes_in_every_command_and_names_what_is_untested() {
     let temblor = Temblor::new();
     let process =
         "name = 'p'\ncommand = ['sh', '-c', 'echo won term 1; exec sleep 1000']\nleader = ['won term <term>']";
     let system = "format = 1\nabout = 'one election'\nnodes = 1\nmodel.settle = '300ms'\npromises.logs = ['one-leader-per-term']";
     temblor.write("one.toml", format!("{system}\n[[process]]\n{process}"));
     let series = temblor.run("run one.toml --nemesis none --time-limit 300ms --seed 1 --runs 2").expect(0);
-    assert!(series.out_has("0 with a violation, 2 untested"), "{}", series.said());
+    assert!(series.out_has("untested: one-leader-per-term"), "{}", series.said());
 
     let scenario = "systems = ['one.toml']\nfaults = ['none']\ntime-limit = '300ms'";
     temblor.write("night.toml", format!("runs = 2\nseed = 1\ncanary = false\n[[scenario]]\n{scenario}"));
-    let campaign = temblor.run("campaign night.toml").expect(4);
-    assert!(campaign.out_has("2 untested") && !campaign.out_has("hardly tested"), "{}", campaign.said());
-    assert_eq!(parsed(&temblor.read("results/latest/campaign.json"))["runs"]["hardly tested"], 2);
+    let campaign = temblor.run("campaign night.toml").expect(0);
+    assert!(campaign.out_has("untested in one.toml: one-leader-per-term"), "{}", campaign.said());
 }
 
 #[apply(trial!)]

@@ -183,7 +183,8 @@ fn half_fix() {
 }
 
 fn reworded() {
-    let load = "{ name = 'load', when = 'during', fail-on = ['there twice'], command = [RUN, 'web1', 'slug'] }";
+    let patterns = "fail-on = ['there twice'], may-fail = ['AssertionError']";
+    let load = format!("{{ name = 'load', when = 'during', {patterns}, command = [RUN, 'web1', 'slug'] }}");
     let temblor = orders("", &format!("test = [{load}, {{ name = 'up', command = ['true'] }}]"));
     temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1").expect(1);
     temblor.write("orders.py", temblor.read("orders.py").replace("an order is there twice", "duplicate"));

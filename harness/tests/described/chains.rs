@@ -46,11 +46,14 @@ pub(super) fn trials() -> Vec<Trial> {
 fn store(flaw: &str) -> Temblor {
     let temblor = Temblor::new();
     temblor.write("store.py", include_str!("../stores/markers.py"));
+    // Only a flaw changes the copies, so they would leave `replicas-agree` untested without one.
+    let replicas = "replicas.command = ['cat', '{data}/copy']\nreplicas.within = '1s'";
+    let replicas = if flaw.starts_with("diverges") { replicas } else { "" };
     temblor.write(
         "store.toml",
         format!(
             "format = 1\nabout = 'a'\nnodes = 3\nrate = 30\nmodel.settle = '5s'\nmodel.patience = '300ms'\n\
-             promises.lin-kv = ['linearizable']\nreplicas.command = ['cat', '{{data}}/copy']\nreplicas.within = '1s'\n\
+             promises.lin-kv = ['linearizable']\n{replicas}\n\
              adapter.asks = ['lin-kv']\nadapter.command = ['python3', '-S', '{{here}}/store.py', '{flaw}']\n"
         ),
     );

@@ -11,7 +11,14 @@ pub(super) fn trials() -> Vec<Trial> {
     let allowed = "forbidden = ['<crashes>'], allowed = ['first above'],";
     let logs = [
         ("a panic of Rust", PANIC, CRASHES, 1, "first above last"),
-        ("a panic without the key", PANIC, "", 0, "the log of d shows a crash on n1: thread 'a' (7) panicked at"),
+        ("a panic without the key", PANIC, "", 1, "first above last"),
+        (
+            "a panic that is allowed",
+            PANIC,
+            "allowed = ['<crashes>'],",
+            0,
+            "the log of d shows a crash on n1: thread 'a'",
+        ),
         ("a panic with an exception", PANIC, allowed, 0, "OK"),
         ("a panic of Go", "echo panic: no leader", CRASHES, 1, "panic: no leader"),
         ("a line that only speaks of a panic", "echo 'level=panic: off'", CRASHES, 0, "OK"),

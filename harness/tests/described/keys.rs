@@ -77,7 +77,7 @@ const OF_COMMANDS: [&str; 45] = [
 ];
 
 /// Those that the tests of order and leaders have.
-const OF_LOGS: [&str; 29] = [
+const OF_LOGS: [&str; 31] = [
     "wildcards",
     "routes",
     "consumer-groups",
@@ -93,6 +93,8 @@ const OF_LOGS: [&str; 29] = [
     "refused",
     "abandoned",
     "flushed",
+    "acknowledges-first",
+    "may-fail",
     "probe",
     "installed",
     "state",

@@ -8,6 +8,7 @@ mod chains;
 mod comparisons;
 mod crashes;
 mod crashing;
+mod doubts;
 mod endings;
 mod evidence;
 mod idle_connections;

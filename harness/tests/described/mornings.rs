@@ -189,7 +189,7 @@ fn expected_causes() {
 }
 
 fn expected_error() {
-    for (witness, code) in [("page is torn", 0), ("nil map", 1)] {
+    for (witness, code) in [("exited by itself*page is torn", 4), ("nil map", 1)] {
         let temblor = registers("none");
         let script = "until grep -qrs --include=history.jsonl invoke {here}/results/latest/; do sleep 0.1; done; \
                       echo panic: page is torn; exit 2";

@@ -112,7 +112,7 @@ fn unearned() {
     plan(&temblor, "store.toml", "500ms", json!([kill(100_000)]));
     assert_says(
         &temblor.run("run store.toml --plan plan.json").expect(3),
-        "was hardly tested: no fault that had an effect overlapped a test",
+        "tested too little: no fault that had an effect overlapped a test",
     );
     // Its own machine is killed, and then its limit comes under a fault.
     describe(&temblor, &tests(&[("during", "sleep 99", "on = 'node', limit = '2s',")]));

@@ -73,7 +73,7 @@ fn cut_until_the_end() {
     let is_within = |operation: &Value| (Some(600_000)..Some(1_600_000)).contains(&operation["when"]["at_us"].as_u64());
     plan["operations"].as_array_mut().unwrap().retain(is_within);
     temblor.write("plan.json", plan.to_string());
-    assert_says(&temblor.run(RUN).expect(3), "the run was hardly tested");
+    assert_says(&temblor.run(RUN).expect(3), "the run tested too little");
     let history = temblor.json_lines("results/latest/history.jsonl");
     assert!(history.iter().any(|op| op["f"] == "echo" && op["type"] == "ok"), "a probe has succeeded");
 }

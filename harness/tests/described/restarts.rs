@@ -80,7 +80,8 @@ fn leader() {
     let process = daemon(&script, "restart = 'always', leader = ['leads <term>'], steps-down = ['resigns'],");
     let keys = "format = 1\nabout = 'a'\nnodes = 2\nmodel.settle = '2s'\npromises.logs = ['one-leader-in-the-end']";
     temblor.write("store.toml", format!("{keys}\n{process}"));
-    assert_says(&temblor.run_in_time("up store.toml --plain -- sleep 1", 0), "d on n1 exited 1 time");
+    temblor.write("use.sh", "sleep 1; echo >/dev/udp/$TEMBLOR_ADDRESS/7000");
+    assert_says(&temblor.run_in_time("up store.toml --plain -- bash use.sh", 0), "d on n1 exited 1 time");
 }
 
 fn mistakes() {

@@ -140,7 +140,7 @@ fn limits() {
         def connect():\n    s = socket.socket(socket.AF_UNIX)\n    s.connect(path)\n    return s\n\
         s = connect()\ns.sendall(b'x' * 262145)\nprint(s.recv(999))\n\
         held = [connect() for _ in range(257)]\nprint(held[-1].recv(999))\n";
-    let ended = python(&cluster(), script).expect(0);
+    let ended = python(&cluster(), script).expect(4);
     ["0o600", "at most 256 KB", "256 connections"].iter().for_each(|words| assert_says(&ended, words));
 }
 

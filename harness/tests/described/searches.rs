@@ -81,7 +81,7 @@ fn first_start() {
     temblor.run_in_time("run single.toml --plan plan.json", 0);
     assert_eq!(effects(&temblor, "crash-at-io").len(), 1);
     assert_says(
-        &temblor.run_in_time(&format!("run {variant} --plan plan.json --runs 2"), 0),
+        &temblor.run_in_time(&format!("run {variant} --plan plan.json --runs 2"), 4),
         "expected, in 2 runs: first-start",
     );
 

@@ -31,7 +31,7 @@ exec {here}/store.py echo none"""]
 
 pub(super) fn trials() -> Vec<Trial> {
     vec![
-        trial("starts: a series and a campaign list a rare failed start, and pass", rare),
+        trial("starts: a series and a campaign list a rare failed start", rare),
         trial("starts: three failed starts in six fail a series and a campaign", frequent),
         trial("starts: one crash at a start fails a series and a campaign", crash),
         trial("starts: a search ends when its system stops starting, and leaves those items untried", stops),
@@ -69,7 +69,7 @@ fn both(temblor: &Temblor, code: i32) -> [Ended; 2] {
 
 fn rare() {
     let temblor = store("1|4", BUSY);
-    for ended in both(&temblor, 0) {
+    for ended in both(&temblor, 3) {
         assert_says(&ended, "2 failed starts: n1 exited during the start (code 1): \"cannot bind");
         assert_says(&ended, "failed to start");
     }

@@ -38,7 +38,7 @@ pub(super) fn trials() -> Vec<Trial> {
         ("g-set", "acknowledged-survives", "forgets", 1, "VIOLATION of acknowledged-survives"),
         ("kafka", "acknowledged-survives", "forgets", 1, "VIOLATION of acknowledged-survives"),
         ("kafka", "offsets-unique", "polls-nothing", 3, "no poll returned any"),
-        ("unique-ids", "ids-unique", "rarely", 3, "was hardly tested: nodes answered"),
+        ("unique-ids", "ids-unique", "rarely", 3, "tested too little: nodes answered"),
         ("txn-list-append", "serializable", "conflicts", 4, "no request was acknowledged"),
         ("txn-rw-register", "read-uncommitted", "reads-nothing", 4, "nothing happened that could break"),
         ("bank", "total-constant", "lacks-funds", 3, "`transfer` requests succeeded"),

@@ -34,7 +34,7 @@ pub(super) fn trials() -> Vec<Trial> {
         trial("suite: a crash of the control is expected in its own case only", expected_crash),
         trial("suite: a crash under faults and a forbidden line are violations", crash),
         trial("suite: a plain exit and a crash by the suite's signal are no violation", plain_exit),
-        trial("suite: a case that fails under generated faults counts only by fail-on or judges", listed),
+        trial("suite: a case that fails under generated faults is a doubt until the description decides it", listed),
         trial("suite: a case can name a server by port or pid, and must pass under its own faults", own_faults),
         trial("suite: faults without a server, and executions that never end, prove nothing", no_evidence),
         trial("suite: each cluster has its own terms", clusters),
@@ -144,7 +144,7 @@ fn expected_crash() {
 
 fn crash() {
     let temblor = project("start 1; start 2; again && cut && ask 2 call 7001; check lives 'ask 2 ping'");
-    assert_says(&under(&temblor, &cut("n1", "n2"), 0), "OK, but untested");
+    assert_says(&under(&temblor, &cut("n1", "n2"), 0), "OK: ");
     flaw(&temblor, "aborts-alone");
     assert_says(&under(&temblor, &cut("n1", "n2"), 1), "n2 crashed (db: signal 6, SIGABRT)");
     assert_says(&project("start 1; check logs 'ask 1 say corrupt page'").run_in_time(QUIET, 1), "a forbidden line");
@@ -169,10 +169,8 @@ fn listed() {
         "start 1; start 2; check pings 'ask 1 ping'
          again && cut; check calls '! again || ask 1 call 7002'",
     );
-    let ended = under(&temblor, &cut("n1", "n2"), 0);
-    assert_says(&ended, "suite: calls: failed");
-    assert_says(&ended, "OK, but untested");
-    test(&temblor, ", fail-on = ['pings']");
+    assert_says(&under(&temblor, &cut("n1", "n2"), 3), "suite: calls: failed");
+    test(&temblor, ", fail-on = ['pings'], may-fail = ['calls: failed']");
     assert_says(&under(&temblor, &cut("n1", "n2"), 0), "OK: every promised property held");
     for keys in [", fail-on = ['calls: failed']", ", judges = true"] {
         test(&temblor, keys);
@@ -351,7 +349,7 @@ fn power_failures() {
     );
     assert_says(&ended, "violated once");
     test(&temblor, "");
-    assert_says(&twice(&temblor, 0), "suite: recovers: failed");
+    assert_says(&twice(&temblor, 3), "suite: recovers: failed");
 
     test(&temblor, ", judges = true");
     flaw(&temblor, "");

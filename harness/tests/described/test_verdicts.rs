@@ -110,8 +110,9 @@ fn load() {
         <testcase name='b'><failure message='ConnectionError: reset'/></testcase>";
     let script = format!("{}; {}", outlasts(), junit(cases));
     let run = |keys| served(&[("during", &script, keys), ("after", "true", "")]).run(&format!("{PLANNED} --settle 2s"));
-    let (ended, offered) = (run("fail-on = ['b:'],").expect(0), "fail-on = [\"a: AssertionError: * are gone\"]");
-    assert_says(&ended, &format!("t: a: AssertionError: 3 are gone {offered} Connection errors in load tests:"));
+    let (ended, offered) = (run("fail-on = ['b:'],").expect(3), "fail-on = [\"a: AssertionError: * are gone\"]");
+    assert_says(&ended, offered);
+    assert_says(&ended, "Connection errors in load tests:");
     let keys = format!("{offered},");
     let ended = run(&keys).expect(1);
     assert_says(&ended, "a of the test t failed (code 0) on client1 under faults");
@@ -122,7 +123,7 @@ fn crashes() {
     let endless = format!("while :; do {LIFE}; sleep 0.1; done");
     for (end, keys, code, said) in [
         ("sh -c 'kill -SEGV $$'; exit", "", 1, "\"SIGSEGV\""),
-        ("kill -ABRT $$", "", 0, "t: signal 6"),
+        ("kill -ABRT $$", "", 3, "t: signal 6"),
         ("echo Error: it is gone; sleep 99", "fail-on = ['is gone'], limit = '6s',", 1, "it is gone"),
         (
             "echo Error: it is gone; seq 40000; sleep 99",
@@ -173,7 +174,7 @@ fn long_suite() {
 
 fn helpers() {
     let load = format!("mkdir {{data}}/scratch && {}; echo no cleanup; false", outlasts());
-    let mut all = vec![("during", &*load, ""), ("after", "mkdir {data}/scratch", "")];
+    let mut all = vec![("during", &*load, "may-fail = ['no cleanup'],"), ("after", "mkdir {data}/scratch", "")];
     let temblor = served(&all);
     temblor.run(PLANNED).expect(1);
     assert_says(&temblor.run("explain").expect(0), "t failed as load");
@@ -235,5 +236,5 @@ fn replays_without_verdict() {
 
     let replayed = temblor.run("replay --times 3").expect(1);
     assert_says(&replayed, "returned in 1 of 3 runs");
-    assert_says(&replayed, "2 of 3 runs had no verdict");
+    assert_says(&replayed, "2 of 3 runs were inconclusive");
 }

@@ -56,15 +56,15 @@ fn a_node_without_an_adapter_has_to_be_ready_again_after_the_heal() {
 fn a_restart_policy_excuses_no_failed_assertion_and_under_memory_safe_no_null() {
     let caught =
         "import traceback\ntry: assert 0\nexcept Exception: traceback.print_exc()\nraise SystemExit('no peers')";
-    for (code, top, forbidden, exit) in [
-        ("assert 0, 'the term fell'", "", "['<crashes>']", 1),
-        ("assert 0, 'the term fell'", "memory-safe = true", "[]", 0),
-        ("None.term", "memory-safe = true", "[]", 1),
-        ("None.term", "", "['<crashes>']", 0),
-        (caught, "memory-safe = true", "['<crashes>']", 0),
+    for (code, top, allowed, exit) in [
+        ("assert 0, 'the term fell'", "", "[]", 1),
+        ("assert 0, 'the term fell'", "", "['<crashes>']", 0),
+        ("None.term", "", "['<crashes>']", 1),
+        ("None.term", "memory-safe = false", "[]", 0),
+        (caught, "", "[]", 0),
     ] {
         let command = "command = ['sh', '-c', '[ -e been ] && exec sleep 600; : > been; exec python3 {here}/bug.py']";
-        let second = format!("[[process]]\nname = 'second'\n{command}\nrestart = 'always'\nforbidden = {forbidden}");
+        let second = format!("[[process]]\nname = 'second'\n{command}\nrestart = 'always'\nallowed = {allowed}");
         let temblor = applier(&format!("{top}\nready = ['sh', '-c', 'test -e started && test -e loaded']"), 0, &second);
         temblor.write("bug.py", format!("import time\nopen('loaded', 'w')\ntime.sleep(1)\n{code}\n"));
         temblor.run_in_time("run store.toml --nemesis none --time-limit 2s --seed 1", exit);
@@ -73,7 +73,7 @@ fn a_restart_policy_excuses_no_failed_assertion_and_under_memory_safe_no_null() 
 
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
-fn every_report_names_a_promise_that_no_run_exercised() {
+fn every_report_names_a_promise_that_is_untested() {
     // Only n1 sends, so no message depends on one of another sender.
     let script =
         "for n in 1 2 3; do [ {name} = n1 ] && echo sent $n; echo got $n from n1; done >&2; : > done; exec sleep 600";
@@ -84,16 +84,21 @@ fn every_report_names_a_promise_that_no_run_exercised() {
 
     let run = "run store.toml --nemesis none --time-limit 1s --seed 1";
     let ended = temblor.run_in_time(&format!("{run} --fail-untested"), 0);
-    assert!(ended.out_has("but causal-order was not exercised") && !ended.out_has("causal broadcast"), "{}", ended.out);
+    assert!(ended.out_has("untested: causal-order") && !ended.out_has("causal broadcast"), "{}", ended.out);
     temblor.run("check results/latest --fail-unexercised").expect(3);
-    assert_says(&temblor.run(&format!("{run} --runs 2 --fail-unexercised")).expect(3), "no run exercised causal-order");
+    assert_says(&temblor.run(&format!("{run} --runs 2 --fail-unexercised")).expect(3), "causal-order is untested");
 
     for (key, code) in [("", 0), ("fail-unexercised = true", 3)] {
         let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']\ntime-limit = '1s'";
         temblor.write("campaign.toml", format!("runs = 2\ncanary = false\n{key}\n{scenario}"));
-        assert_says(&temblor.run("campaign campaign.toml --seed 1").expect(code), "no run exercised causal-order");
-        for file in ["index.html", "junit.xml"] {
-            assert!(temblor.read(&format!("results/latest/{file}")).contains("run exercised causal-order"), "{file}");
+        assert_says(
+            &temblor.run("campaign campaign.toml --seed 1").expect(code),
+            "untested in store.toml: causal-order",
+        );
+        for (file, text) in
+            [("index.html", "ntested in store.toml: causal-order"), ("junit.xml", "causal-order is untested")]
+        {
+            assert!(temblor.read(&format!("results/latest/{file}")).contains(text), "{file}");
         }
     }
 }
@@ -119,7 +124,10 @@ fn a_single_election_tests_nothing() {
     let top = "promises.logs = ['one-leader-per-term', 'eventual-leadership']\nready = ['test', '-e', 'done']";
     let temblor = system(top, &format!("command = ['sh', '-c', '{script}']\nleader = ['won <term>']"));
 
-    assert_says(&temblor.run_in_time("run store.toml --nemesis none --time-limit 1s --seed 1", 0), "OK, but untested");
+    assert_says(
+        &temblor.run_in_time("run store.toml --nemesis none --time-limit 1s --seed 1", 0),
+        "untested: one-leader-per-term",
+    );
     temblor.run("check results/latest --fail-untested").expect(4);
 }
 
@@ -172,8 +180,7 @@ fn a_history_without_times_is_explained_without_times() {
 
 #[apply(trial!)]
 fn the_verdict_says_when_a_dequeue_without_a_reply_decides_it() {
-    for (unanswered, code, text) in [(2, 0, "OK, but acknowledged-survives is not proven: 2 of 3"), (1, 1, "VIOLATION")]
-    {
+    for (unanswered, code, text) in [(2, 0, "acknowledged-survives untested: 2 of 3"), (1, 1, "VIOLATION")] {
         let mut requests = vec![("enqueue", "ok", "1"), ("enqueue", "ok", "2"), ("enqueue", "ok", "3")];
         requests.extend(vec![("dequeue", "info", "nil"); unanswered]);
         requests.push(("drain", "ok", "[3]"));

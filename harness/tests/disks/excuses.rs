@@ -39,7 +39,7 @@ pub(super) fn trials() -> Vec<Trial> {
     let ends =
         ENDS.map(|(way, code, text)| trial(format!("excuses: {way} after a full disk"), move || ends(way, code, text)));
     let others = [
-        trial("excuses: without the key a segfault is only listed", without_the_key),
+        trial("excuses: with memory-safe = false a segfault is only listed", not_memory_safe),
         trial("excuses: a segfault after file damage is only listed", after_damage),
         trial("excuses: a search lists a failed assertion, with a run", || {
             listed("run store.toml --for 1h --fail-fast")
@@ -84,8 +84,9 @@ fn ends(way: &str, code: i32, text: &str) {
     assert_eq!(ended.said().contains("Exits that a fault excused"), code == 0, "{}", ended.said());
 }
 
-fn without_the_key() {
-    assert_says(&run(&failing("segfaults", ""), &disk_full(), 0), "1 crash (code 139, SIGSEGV) after disk-full");
+fn not_memory_safe() {
+    let temblor = failing("segfaults", "memory-safe = false");
+    assert_says(&run(&temblor, &disk_full(), 0), "1 crash (code 139, SIGSEGV) after disk-full");
 }
 
 fn after_damage() {

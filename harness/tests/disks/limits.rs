@@ -11,7 +11,7 @@ use crate::command::{count_in_history, until};
 pub(super) const CASES: [(&str, fn()); 4] = [
     ("beyond its limit a disk ends the run, which is inconclusive", outgrown),
     ("nothing hangs or stays mounted, whoever is killed during a stall", killed),
-    ("without /dev/fuse a named fault is refused, and all says what it left out", without_device),
+    ("without /dev/fuse a named fault is refused, and a pass without it is inconclusive", without_device),
     ("all has the faults that a description claims, and others can be named", claims),
 ];
 
@@ -52,9 +52,16 @@ fn without_device() {
     assert_says(&ended, "power-failure is not available here: /dev/fuse can't be opened: Permission denied");
     assert_says(&ended, "sudo chmod 666 /dev/fuse");
     assert!(!temblor.file("results").exists());
-    let ended = without("run store.toml --time-limit 1s --seed 1").expect(0);
-    assert_says(&ended, "`all` skips power-failure, lose-unsynced,");
+    let ended = without("run store.toml --time-limit 1s --seed 1").expect(3);
+    assert_says(&ended, "INCONCLUSIVE: power-failure, lose-unsynced,");
+    assert_says(&ended, "sudo chmod 666 /dev/fuse");
     assert!(!temblor.read("results/latest/plan.json").contains("disk"));
+    let nemesis =
+        ended.out.split_whitespace().skip_while(|word| *word != "--nemesis").nth(1).unwrap().trim_end_matches('.');
+    let plan = without(&format!("plan store.toml --nemesis {nemesis}")).expect(0);
+    assert!(!plan.out.contains("disk"), "{}", plan.out);
+    let ended = without("run store.toml --nemesis power-failure,pause --time-limit 1s --seed 1").expect(3);
+    assert_says(&ended, "to leave it out, use --nemesis pause.");
     assert_says(&without("doctor"), "disks /dev/fuse can't be opened");
 }
 

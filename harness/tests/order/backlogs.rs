@@ -155,7 +155,7 @@ fn a_correct_queue_is_never_red_at_any_pace() {
 fn a_long_backlog_that_clears_before_the_end_passes_with_a_caveat() {
     // The last jobs before the silence wait for almost 4 s.
     let queue = Queue { work_ms: 200, heal_ms: 6_000, silence_ms: (3_900, 7_900), ..KEEPS_UP };
-    assert_says(&queue.check(0), "validity is not proven: w1 and w2 did not clear a backlog");
+    assert_says(&queue.check(0), "w1 and w2 did not clear a backlog");
 }
 
 #[apply(trial!)]
@@ -192,7 +192,7 @@ fn a_restart_proves_that_jobs_are_stored_only_if_more_wait_than_the_workers_hold
     let queue = Queue { heal_ms: 1_500, silence_ms: (1_000, 3_000), restart_ms: Some(960), ..KEEPS_UP };
     for work_ms in [20, 90] {
         let ended = Queue { work_ms, ..queue }.check(0);
-        assert_says(&ended, "validity is not proven: too few jobs were seen waiting when server restarted");
+        assert_says(&ended, "untested: too few jobs were seen waiting when server restarted");
     }
     assert_says(&Queue { work_ms: 115, ..queue }.check(0), "OK: every promised property held");
     assert_says(&Queue { restart_ms: None, ..queue }.check(0), "OK: every promised property held");

@@ -48,9 +48,8 @@ fn a_correct_client_survives_the_first_breaks_of_a_search() {
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
 fn no_break_holds_for_a_client_that_connects_again_but_is_stuck() {
-    let items = search("gets-stuck", 4, 0);
-    let is_unproven = |item: &Value| item.to_string().contains("left a promise not proven");
-    assert!(items.iter().any(is_unproven) && items.iter().all(|item| item["outcome"] != "held"), "{items:?}");
+    let items = search("gets-stuck", 4, 3);
+    assert!(!items.is_empty() && items.iter().all(|item| item["outcome"] != "held"), "{items:?}");
 }
 
 #[apply(trial!)]

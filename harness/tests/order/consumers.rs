@@ -37,10 +37,10 @@ const CASES: &[(&str, &[&str], i32, &str)] = &[
     ("x@5,x@6,x@3,x@4,x@5,x@6,x@7,", &[OFFSETS], 0, PLAIN_OK),
     ("x@50,x@51,x@52,x@0,x@1,", &[OFFSETS], 0, PLAIN_OK),
     ("x@2,x@1,x@3,x@2,x@4,", &[OFFSETS], 1, "offset 2 before offset 1"),
-    ("x@1,x@900,", &[OFFSETS], 0, "not proven"),
-    ("x@1,x@2,x@3,x@2,", &[OFFSETS, "--require no-duplication"], 0, "not proven"),
-    ("x@1,x@2,x@3,", &[OFFSETS, "--redelivery in-order"], 0, "not proven"),
-    ("x@1,x@2,up,x@5,", &[OFFSETS, "--text start=up"], 0, "not proven"),
+    ("x@1,x@900,", &[OFFSETS], 0, "untested: fifo-order"),
+    ("x@1,x@2,x@3,x@2,", &[OFFSETS, "--require no-duplication"], 3, "went back to an earlier offset"),
+    ("x@1,x@2,x@3,", &[OFFSETS, "--redelivery in-order"], 0, "untested: fifo-order"),
+    ("x@1,x@2,up,x@5,", &[OFFSETS, "--text start=up"], 3, "may have cut off"),
     // A partition moves, and comes back.
     ("x@1,x@2,move x,x@5,x@6,|move x,x@3,x@4,", &[OFFSETS, MOVES], 0, PLAIN_OK),
     ("x@1,x@2,move x,x@4,x@6,|move x,x@2,x@3,", &[OFFSETS, MOVES], 1, "offset 5"),
@@ -54,19 +54,19 @@ const CASES: &[(&str, &[&str], i32, &str)] = &[
     ("b 1 a/b,b 2 c,|d 1 a/b,d 2 c,|d 2 c,", &[TOPICS, "--subscribes 'p3=c,a/#' --wildcards mqtt"], 1, "agreement"),
     ("b 1 a.b,b 2 c,|d 1 a.b,d 2 c,|d 2 c,", &[TOPICS, "--subscribes 'p3=c,a.>' --wildcards nats"], 1, "agreement"),
     ("b 1 a.b,b 2 c,|d 1 a.b,d 2 c,|d 2 c,", &[TOPICS, "--subscribes 'p3=#' --wildcards amqp"], 1, "agreement"),
-    ("b 1 a,b 2 c,|d 1 a,d 2 c,|d 2 c,", &[TOPICS, "--subscribes p3=c,quiet"], 0, "not proven: p3 subscribes to"),
-    ("b 1 a/b,b 2 a/b,b 3 a/b,|d 1 a/b,s a/#,d 3 a/b,", &[TOPICS, SESSIONS], 0, "matches no group"),
+    ("b 1 a,b 2 c,|d 1 a,d 2 c,|d 2 c,", &[TOPICS, "--subscribes p3=c,quiet"], 0, "untested: p3 subscribes to"),
+    ("b 1 a/b,b 2 a/b,b 3 a/b,|d 1 a/b,s a/#,d 3 a/b,", &[TOPICS, SESSIONS], 4, "matches no group"),
     ("b 1 a/b,b 2 a/b,b 3 a/b,|d 1 a/b,s a/#,d 3 a/b,", &[TOPICS, SESSIONS, "--wildcards mqtt"], 0, "OK: every"),
     ("b 1 a/b,b 2 a/b,b 3 a/b,|s a/#,d 1 a/b,d 3 a/b,", &[TOPICS, SESSIONS], 1, "in one session"),
     ("b 1 a,b 2 a,b 3 a,|d 1 a,s ['a'],d 3 a,", &[TOPICS, SESSIONS], 0, "OK: every"),
     ("b 1 a,b 2 a,b 3 a,|d 1 a-0,s a-0,d 3 a-0,", &[TOPICS, SESSIONS], 0, "OK: every"),
-    ("b 1 a,b 2 a,b 3 a,|d 1 a,s /a,d 3 a,", &[TOPICS, SESSIONS], 0, "matches no group"),
-    ("b 1 a,b 2 a,|d 1 a,s quiet,d 2 a,", &[TOPICS, SESSIONS], 0, "no message has that group"),
+    ("b 1 a,b 2 a,b 3 a,|d 1 a,s /a,d 3 a,", &[TOPICS, SESSIONS], 4, "matches no group"),
+    ("b 1 a,b 2 a,|d 1 a,s quiet,d 2 a,", &[TOPICS, SESSIONS], 4, "no message has that group"),
     ("b 1 a,b 2 a,b 3 a,|d 1 a,s quiet,d 3 a,", &[TOPICS, SESSIONS], 1, "in one session"),
     ("b 1 a,b 2 a,b 3 a,b 4 c,|d 1 a,s c,d 3 a,", &[TOPICS, SESSIONS], 1, "in one session"),
     // Routes.
     ("b 1 a,b 2 c,|d 1 c,d 2 c,", &[TOPICS], 1, r#"was sent in group "a", but p2 delivered it in "c""#),
-    ("b 1 a,b 2 c,|d 1 a,d 1 c,d 2 c,", &[TOPICS, "--route a=c"], 0, PLAIN_OK),
+    ("b 1 a,b 2 c,|d 1 a,d 1 c,d 2 c,", &[TOPICS, "--route a=c"], 0, "OK: every tested promise held"),
     ("b 1 a,b 2 a,|d 1 a,d 2 a,d 2 dead,", &[TOPICS], 0, r#"groups (sent/delivered): "a" 2/2, "dead" 0/1"#),
     (
         "b 1 a,b 2 a,|d 1 a,d 2 a,|d 2 dead,",
@@ -96,7 +96,7 @@ fn each_set_of_logs_has_its_verdict() {
 fn a_list_of_groups_that_is_cut_short_counts_for_all() {
     let temblor = write("b 1 a,b 2 a,b 3 a,b 4 c,");
     temblor.write("p2.txt", "d 1 a\ns ['c', 'a']\nd 3 a\n");
-    assert_says(&temblor.shell(&format!("temblor check p*.txt {TOPICS} {SESSIONS}")).expect(0), "matches no group");
+    assert_says(&temblor.shell(&format!("temblor check p*.txt {TOPICS} {SESSIONS}")).expect(4), "matches no group");
 }
 
 #[apply(trial!)]
@@ -176,7 +176,7 @@ fn a_description_with_wrong_rules_is_refused() {
 fn a_message_may_die_with_the_only_node_that_had_it() {
     for (keys, code) in [("restart-forgets = true", 0), ("", 1)] {
         let temblor = Temblor::new();
-        let script = "if [ {number} = 1 ]; then echo sent a; echo got a; else sleep 0.2; echo got a; mkdir old && echo sent b && echo got b; fi";
+        let script = "if [ {number} = 1 ]; then echo sent a; echo got a; else sleep 0.7; echo got a; mkdir old && echo sent b && echo got b; fi";
         describe(
             &temblor,
             &format!(

@@ -14,9 +14,14 @@ const SIX: &str = "up,b 1,b 2,b 3,b 4,b 5,b 6,d 1,d 2,d 3,d 4,d 5,d 6,";
 
 /// The log of a node beside one with [`SIX`]; the required properties; the exit code; and a part of the output.
 const RESTARTS: &[(&str, &str, i32, &str)] = &[
-    ("up,d 1,up,d 4,d 5,d 6,", "fifo-order,causal-order,gap-free-order,agreement", 0, "can explain: 2"),
-    ("up,d 1,up,d 2,d 3,d 5,d 6,", "fifo-order,agreement", 3, "unlikely to be among its lost lines"),
-    ("up,d 1,up,d 2,d 3,d 5,d 6,", "agreement", 3, "unlikely to be among its lost lines"),
+    (
+        "up,d 1,up,d 4,d 5,d 6,",
+        "fifo-order,causal-order,gap-free-order,agreement",
+        3,
+        "a killed node lacks deliveries (2)",
+    ),
+    ("up,d 1,up,d 2,d 3,d 5,d 6,", "fifo-order,agreement", 3, "may have cut off"),
+    ("up,d 1,up,d 2,d 3,d 5,d 6,", "agreement", 3, "may have cut off"),
     ("up,d 1,up,d 2,d 3,d 5,d 6,", "fifo-order,no-duplication", 1, "but never"),
     ("up,d 1,up,d 2,d 3,d 5,d 6,", "causal-order,no-duplication", 1, "but never"),
     ("up,d 1,up,d 2,d 3,d 5,d 6,", "gap-free-order,no-duplication", 1, "which p1 delivered first"),
@@ -53,8 +58,8 @@ const SENDERS: &[(&str, &[&str], i32, &str)] = &[
     ("up,b 1,b 2,up,b 2,b 3,|up,d 1,d 3,d 2,", &[NUMBERS, "--text start=up --require fifo-order"], 1, "VIOLATION"),
     ("up,b 1,b 2,up,b 2,b 3,|up,d 1,d 2,d 3,", &[IDS, "--publishers p1 --require validity,fifo-order"], 0, "OK"),
     // A lost line needs a free index.
-    ("up,b a,b b,b c,|up,d a 1,up,d c 2,", &[INDEXES], 3, "unlikely to be among its lost lines"),
-    ("up,b a,b b,b c,|up,d a 1,up,d c 3,", &[INDEXES], 0, "OK"),
+    ("up,b a,b b,b c,|up,d a 1,up,d c 2,", &[INDEXES], 3, "may have cut off"),
+    ("up,b a,b b,b c,|up,d a 1,up,d c 3,", &[INDEXES], 3, "may have cut off"),
     // Numbers without a sender.
     ("d 1,d 3,d 2,", &["--text 'deliver=d <number>' --require fifo-order"], 1, "assumed: one sender"),
     ("d 1,d 2,d 3,", &["--text 'deliver=d <number>' --require fifo-order"], 0, "assumed: one sender"),
@@ -95,7 +100,9 @@ fn files_show_what_each_sender_owes() {
 #[apply(trial!)]
 fn files_with_an_excused_loss_are_not_called_reliable() {
     for (log, is_reliable) in [("up,d 1,up,d 2,d 3,d 4,d 5,d 6,", true), ("up,d 1,up,d 3,d 4,d 5,d 6,", false)] {
-        let ended = write(&format!("{SIX}|{log}")).shell(&format!("temblor check p*.txt {IDS}")).expect(0);
+        let ended = write(&format!("{SIX}|{log}"))
+            .shell(&format!("temblor check p*.txt {IDS} --require no-creation"))
+            .expect(0);
         assert_eq!(ended.out.contains("reliable"), is_reliable, "{}", ended.said());
     }
 }
@@ -157,9 +164,9 @@ fn an_early_kill_excuses_no_later_damage() {
 
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
-fn a_correct_program_may_lose_its_buffer() {
+fn a_lost_buffer_is_a_doubt_but_no_violation() {
     let all = "--require validity,agreement,no-duplication,no-creation,causal-order,gap-free-order";
-    run_bus("view=buffered", SENDS, &json!({ "faults": [kill("n2", 2_000, 500)] }), all, 0);
+    run_bus("view=buffered", SENDS, &json!({ "faults": [kill("n2", 2_000, 500)] }), all, 3);
 }
 
 #[apply(trial!)]
@@ -199,16 +206,16 @@ fn the_kill_of_one_daemon_excuses_no_line_of_another() {
     let receiver = "[ -e seen ] && touch restarted || echo d 1 >&2; touch seen; \
         until [ -e restarted ]; do sleep 0.1; done; echo d 3 >&2; sleep 99";
     assert_says(&run_daemons([sender, receiver], Some("pub"), 1), "VIOLATION of fifo-order.");
-    assert_says(&run_daemons([sender, receiver], Some("sub"), 0), "the lost end of a log can explain: 1");
+    assert_says(&run_daemons([sender, receiver], Some("sub"), 3), "its log is buffered");
 }
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
-fn messages_that_are_sent_at_sigterm_are_not_owed_and_prove_nothing() {
+fn messages_that_are_sent_at_sigterm_are_not_owed() {
     let script =
         |first: &str, last: &str| format!("trap '{last}; exit 0' TERM; echo {first} >&2; touch ready; sleep 99 & wait");
     let sender = script("b 1", "seq -f \"b %g\" 2 6 >&2");
-    assert_says(&run_daemons([&sender, &script("d 1", ":")], None, 0), "not proven: n1 sent nothing");
+    assert_says(&run_daemons([&sender, &script("d 1", ":")], None, 0), "the end of the run can explain: 5");
 
     // The sender did not get to log its last message.
     run_daemons([&script("b 1", ":"), &script("d 1", "echo d 2 >&2")], None, 0);

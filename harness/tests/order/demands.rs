@@ -9,6 +9,7 @@ use crate::runner::{Need, Trial};
 const DURABLE: &str = "promises.logs = ['validity', 'no-creation']";
 const LIVE: &str = "subscriptions = 'from-now'\npromises.logs = ['fifo-order', 'no-creation']";
 const FLUSHED: &str = "flushed = true";
+const ON_A_TIMER: &str = "flushed = '600ms'";
 const OUTCOMES: &str = "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']";
 const PROBE: &str = "probe = ['sh', '-c', 'echo {id} >>{here}/spool']";
 const PLAIN_OK: &str = "OK: every promised property held";
@@ -36,13 +37,52 @@ const RIGHT: Row = Row {
     text: PLAIN_OK,
 };
 const LOST: Row = Row { code: 1, text: "VIOLATION of validity", ..RIGHT };
+const DOUBT: Row = Row { code: 3, ..RIGHT };
 const ROWS: &[Row] = &[
     RIGHT,
     // What a kill has cut off.
     Row { name: "a flushed log lacks a message", subscriber: ("sleeps", FLUSHED), ..LOST },
     Row { name: "a log without the key lacks one", subscriber: ("sleeps", ""), code: 3, text: FLUSHED, ..RIGHT },
-    Row { name: "a buffered log lacks one", subscriber: ("sleeps", "flushed = false"), text: "not proven", ..RIGHT },
-    Row { name: "a busy client has one in hand", subscriber: ("computes", FLUSHED), text: "not proven", ..RIGHT },
+    Row { name: "a buffered log lacks one", subscriber: ("sleeps", "flushed = false"), text: "is buffered", ..DOUBT },
+    Row {
+        name: "a busy client has one in hand",
+        subscriber: ("computes", FLUSHED),
+        text: "`acknowledges-first = true`",
+        ..DOUBT
+    },
+    Row {
+        name: "a busy client acknowledges first",
+        subscriber: ("computes", "flushed = true\nacknowledges-first = true"),
+        ..RIGHT
+    },
+    Row {
+        name: "a busy client logs first",
+        subscriber: ("computes", "flushed = true\nacknowledges-first = false"),
+        ..LOST
+    },
+    Row { name: "a logger on a timer loses its last lines", subscriber: ("timer", ON_A_TIMER), ..RIGHT },
+    Row {
+        name: "a timer explains no loss that later lines have overtaken",
+        publisher: ("drops", OUTCOMES),
+        subscriber: ("timer", ON_A_TIMER),
+        kills: &[("sub1", 1_800)],
+        text: "unlikely to be among its lost lines",
+        ..DOUBT
+    },
+    Row {
+        name: "a timer excuses no loss that was overdue at the kill",
+        publisher: ("drops", OUTCOMES),
+        subscriber: ("timer", ON_A_TIMER),
+        kills: &[("sub1", 4_500)],
+        ..LOST
+    },
+    Row {
+        name: "a timer excuses nothing without a kill",
+        publisher: ("drops", OUTCOMES),
+        subscriber: ("timer", ON_A_TIMER),
+        kills: &[],
+        ..LOST
+    },
     Row { name: "batches are no buffering", subscriber: ("batches", FLUSHED), ..LOST },
     Row {
         name: "a later kill excuses no earlier loss",
@@ -56,7 +96,7 @@ const ROWS: &[Row] = &[
         name: "a loss before a crash",
         publisher: ("drops", ""),
         kills: &[("pub1", 1_000)],
-        text: "not proven",
+        text: "untested: validity",
         ..RIGHT
     },
     Row { name: "sends that time out", publisher: ("times-out", OUTCOMES), ..RIGHT },
@@ -66,7 +106,8 @@ const ROWS: &[Row] = &[
     Row { name: "a slow subscriber", promises: LIVE, subscriber: ("slow", FLUSHED), ..RIGHT },
     Row { name: "a backlog", subscriber: ("crawls", FLUSHED), kills: &[], code: 3, text: "a backlog", ..RIGHT },
     Row { name: "a deaf subscriber", promises: LIVE, subscriber: ("deaf", FLUSHED), text: "sub1 got neither", ..LOST },
-    Row { name: "a silent publisher", publisher: ("finishes", ""), text: "pub1 sent nothing", ..RIGHT },
+    Row { name: "a silent publisher", publisher: ("finishes", ""), text: "pub1 sent nothing", ..DOUBT },
+    Row { name: "a publisher ends with an acknowledged send", publisher: ("finishes", OUTCOMES), ..RIGHT },
     Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },
     Row { name: "a probe finds a deaf node", publisher: ("finishes", PROBE), subscriber: ("deaf", FLUSHED), ..LOST },
     Row {
@@ -79,7 +120,7 @@ const ROWS: &[Row] = &[
         name: "a probe fails",
         publisher: ("finishes", "probe = ['false', '{id}']"),
         text: "the `probe` command failed",
-        ..RIGHT
+        ..DOUBT
     },
     // Stretches without faults.
     Row {
@@ -94,7 +135,7 @@ const ROWS: &[Row] = &[
         subscriber: ("deaf-once", FLUSHED),
         kills: &[("sub1", 1_000), ("sub1", 4_800)],
         text: "sub1 delivered nothing",
-        ..RIGHT
+        ..DOUBT
     },
     Row {
         name: "a live subscriber goes deaf late in a stretch",
@@ -108,8 +149,8 @@ const ROWS: &[Row] = &[
         name: "a restart frees a publisher",
         publisher: ("blocked-once", FLUSHED),
         kills: &[("pub1", 1_000), ("pub1", 7_000)],
-        text: "not proven",
-        ..RIGHT
+        text: "pub1 logged no successful send",
+        ..DOUBT
     },
     Row {
         name: "a life is too short to subscribe",
@@ -203,17 +244,17 @@ fn a_buffered_log_that_lacks_its_end_proves_nothing_about_leaders() {
     for (script, flushed_code) in [(one, 0), (none, 1), (two, 1)] {
         let run = "run my.toml --nodes 2 --nemesis none --time-limit 0.1";
         election(script, FLUSHED).run_in_time(run, flushed_code);
-        assert_says(&election(script, "flushed = false").run_in_time(run, 0), "not proven: n1 buffers its log");
+        assert_says(&election(script, "flushed = false").run_in_time(run, 3), "n1 buffers its log");
     }
 }
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
-fn a_buffered_log_may_end_between_two_leaders() {
+fn a_buffered_log_that_ends_between_two_leaders_is_no_violation() {
     let script = "[ $1 = 2 ] || { echo won 1; trap 'echo resigned; exit' TERM; sleep 99 & wait; }";
     let ended =
-        election(script, "flushed = false").run_in_time("run my.toml --nodes 2 --nemesis none --time-limit 0.1", 0);
-    assert_says(&ended, "not proven");
+        election(script, "flushed = false").run_in_time("run my.toml --nodes 2 --nemesis none --time-limit 0.1", 3);
+    assert_says(&ended, "n1 buffers its log");
 }
 
 #[apply(trial!)]
@@ -240,7 +281,7 @@ fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
     fault["fault"] = json!({ "shutdown": { "node": "n1" } });
     let keys = json!({ "faults": [fault], "faulty": ["n3"], "surroundings": { "faulty_return": true } });
     temblor.write_plan("my.toml --nodes 3 --time-limit 2", &keys);
-    temblor.run_in_time("run my.toml --plan plan.json", 0);
+    assert_says(&temblor.run_in_time("run my.toml --plan plan.json", 3), "n1 buffers its log");
 }
 
 #[apply(trial!)]
@@ -299,7 +340,7 @@ fn visible_buffering_overrules_the_key_with_a_note() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
-fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
+fn a_failure_is_not_fixed_while_its_property_is_in_doubt() {
     let temblor = Temblor::new();
     let rewrite = |count: u32, lost: u32| {
         let body = format!("echo sent $n; [ $n = {lost} ] || echo got $n; sleep 0.05");
@@ -310,12 +351,31 @@ fn a_failure_is_not_fixed_while_its_property_is_not_proven() {
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);
 
-    // The program stops sending before the message that it loses.
+    // The program falls silent before the end of the run.
     let verify = "regressions verify --close --new-plans 1";
-    rewrite(4, 5);
-    assert_says(&temblor.run(verify).expect(3), "it passed in 8 runs, but validity is not proven");
+    rewrite(12, 0);
+    assert_says(&temblor.run(verify).expect(3), "its runs were inconclusive");
 
     rewrite(999, 0);
+    assert_says(&temblor.run(verify).expect(0), "fixed and closed");
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_slower_sender_is_no_fix_but_backpressure_is() {
+    let temblor = Temblor::new();
+    temblor.write("bursts.py", include_str!("bursts.py"));
+    peer(&temblor, "'python3', '{here}/bursts.py'", &format!("{FLUSHED}\n{OUTCOMES}"));
+    let rewrite = |burst: u32, when_full: &str| temblor.write("bursts.txt", format!("{burst} {when_full}"));
+    rewrite(12, "confirmed");
+    temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
+    temblor.run("regressions add results/latest").expect(0);
+
+    let verify = "regressions verify --close --new-plans 1";
+    rewrite(1, "confirmed");
+    assert_says(&temblor.run(verify).expect(3), "its load is too light");
+
+    rewrite(12, "gave up");
     assert_says(&temblor.run(verify).expect(0), "fixed and closed");
 }
 

@@ -17,19 +17,19 @@ const CASES: &[(&str, &str, i32, &str)] = &[
     ("b 1,d 1 1,|", "--settled --whole --crashed p1 --require uniform-agreement", 1, "p1, which crashed, delivered"),
     // A crashed node's log is a prefix.
     ("b 1,|d 1 1,d 1 2,", "", 1, "which nobody broadcast"),
-    ("b 1,|d 1 1,d 1 2,", "--crashed p1.txt", 0, "the lost end of a log: 1"),
+    ("b 1,|d 1 1,d 1 2,", "--crashed p1.txt", 3, "the lost end of a log: 1"),
     ("b 1,b 3,|d 1 2,", "--crashed 1", 1, "which nobody broadcast"),
     ("|d 1 2,d 1 1,", "--crashed 1 --require fifo-order", 1, r#"m2 is "p1:2""#),
     ("b 1,b 2,|d 1 1,d 1 2,d 1 4,", "--crashed 1 --require fifo-order", 1, "but never"),
     ("b 1,d 1 1,|d 1 1,d 1 1", "--crashed 2", 0, "the unfinished last line of p2.txt"),
     ("b 1,d 1 1,|d 1 1,d 1 1", "--settled", 1, "more than once"),
     ("b 1,d 1 1,|d 1 1,|d 2 1,d 1 1,", "--crashed 2 --require causal-order", 1, "which p2 had delivered before"),
-    ("d 1 1,b 1,|d 1 1,", "--require causal-order", 0, "OK"),
+    ("d 1 1,b 1,|d 1 1,", "--require causal-order", 4, "causal-order is untested"),
     // Numbers that begin anew.
     (
         "b 1,b 2,b 1,b 2,d 2 1,|b 1,d 2 1,d 1 1,d 1 2,d 1 1,d 1 2,",
         "--require fifo-order,no-duplication",
-        0,
+        3,
         "incarnations: 4",
     ),
     ("b 1,b 2,b 1,b 2,|d 1 1,d 1 2,d 1 2,d 1 1,", "--require fifo-order,no-duplication", 1, "VIOLATION of fifo-order"),

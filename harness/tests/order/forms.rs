@@ -58,7 +58,7 @@ const FORMS: &[Case] = &[
     (r#"{"won":1};{"won":2};|{"won":2,};"#, r#". --text 'leader={"won":<term>}'"#, 3, "not valid JSON"),
     // What was tested.
     ("got a;got b;|got a;got b;", ". --text 'deliver=got <id>' --require total-order --fail-untested", 0, "OK: every"),
-    ("won term 2;won term 2;|idle;", ". LEADER", 0, "OK, but untested"),
+    ("won term 2;won term 2;|idle;", ". LEADER", 0, "no promise was violated"),
     ("won term 2;won term 2;|idle;", ". LEADER --fail-untested", 4, "NOTHING TO JUDGE"),
 ];
 

@@ -47,7 +47,7 @@ const ROWS: &[Row] = &[
     HANDOVER,
     OVERLAP,
     Row { name: "an overlap without the key", keys: "", ..OVERLAP },
-    Row { name: "an overlap in a buffered log", keys: "flushed = false", code: 0, text: "not proven", ..OVERLAP },
+    Row { name: "an overlap in a buffered log", keys: "flushed = false", code: 3, text: "buffers its log", ..OVERLAP },
     Row { name: "a longer bound", keys: "[leadership]\noverlap = '4s'", code: 0, text: HANDOVER.text, ..OVERLAP },
     Row { name: "a paused leader", fault: Some(("pause", 2_400)), code: 0, text: "OK: every", ..OVERLAP },
     Row {

@@ -37,7 +37,7 @@ fn with_restart(temblor: &Temblor, is_of_daemon: bool, flags: &str, code: i32) -
 #[needs(Need::PYTHON, Need::Machines)]
 fn numbers_may_begin_anew_after_a_kill() {
     for (traits, is_of_daemon) in [("endless", false), ("file", true), ("at-exit", false)] {
-        assert_says(&with_restart(&chat(traits, ""), is_of_daemon, "", 0), "their numbers fit several incarnations");
+        assert_says(&with_restart(&chat(traits, ""), is_of_daemon, "", 3), "their numbers fit several incarnations");
     }
     assert_says(&with_restart(&chat("swaps-later", ""), false, "", 1), r#"is "n2/2:3""#);
 }

@@ -43,6 +43,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         let needs =
             if ["node", "files"].contains(&way) { &[Need::PYTHON][..] } else { &[Need::PYTHON, Need::Machines] };
         trials.extend(ROWS.map(|(play, code, expected)| {
+            // A node's promises are required by name, and only a fault tests the orders.
+            let code = if way == "node" && code == 0 { 3 } else { code };
             Trial::needing(needs, format!("{way}: {play}"), move || {
                 let temblor = Temblor::new();
                 let command = prepare(&temblor, way, play);

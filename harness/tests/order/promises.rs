@@ -7,6 +7,7 @@ use crate::runner::Need;
 /// An adapter that a script leaves alone, beside daemons that lead this term.
 fn with_leaders(term: &str, promises: &str) -> Temblor {
     let temblor = Temblor::new();
+    temblor.write("use.sh", "echo >/dev/udp/$TEMBLOR_ADDRESS/7000");
     // A script may end as soon as the nodes are ready, so each adapter waits for its daemon's line.
     let script = "until test -e {data}/up; do sleep 0.02; done; exec \"$0\" adapter silent . -";
     let adapter =
@@ -24,7 +25,7 @@ fn with_leaders(term: &str, promises: &str) -> Temblor {
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
 fn up_keeps_the_promises_that_need_no_workload() {
-    let up = "up my.toml --plain -- true";
+    let up = "up my.toml --plain -- bash use.sh";
     assert_says(&with_leaders("1", "'one-leader-per-term'").run_in_time(up, 1), "both led term 1");
     let correct = with_leaders("{number}", "'one-leader-per-term'").run_in_time(up, 0);
     assert_says(&correct, "not checked, because their workloads did not run: fifo-order, reads-complete");

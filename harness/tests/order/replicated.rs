@@ -121,7 +121,7 @@ fn an_untested_run_fails_on_request() {
         &temblor,
         &format!("nodes = 1\n{READY}\npromises.logs = ['one-leader-per-term']\nprocess = [{{ {process} }}]"),
     );
-    assert_says(&temblor.run_in_time(QUIET, 0), "OK, but untested");
+    assert_says(&temblor.run_in_time(QUIET, 0), "untested: one-leader-per-term");
     temblor.run_in_time(&format!("{QUIET} --fail-untested"), 4);
 }
 

@@ -7,13 +7,13 @@ const SENDS: &str = "--text 'broadcast=b <id>' --text 'deliver=d <id>' --text st
                      --require validity,no-creation,fifo-order --text 'refused=no <id>' --text 'abandoned=lost <id>'";
 const ACKNOWLEDGED: &str = "--text 'acknowledged=ok <id>'";
 
-/// The log of a publisher and a receiver after their first message; more flags; the exit code; and a part of the output.
+/// The log of a publisher and a receiver after their first two messages; more flags; the exit code; and a part of the output.
 const CASES: &[(&str, &str, &str, i32, &str)] = &[
     ("b x,ok x,", "d x,", ACKNOWLEDGED, 0, "OK"),
     ("b x,ok x,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
     // An acknowledgement outlives its sender.
     ("b x,ok x,up,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
-    ("b x,ok x,up,", "", "", 0, "not proven"),
+    ("b x,ok x,up,", "", "", 3, "validity is untested"),
     // A send without an outcome.
     ("b x,", "", ACKNOWLEDGED, 0, "OK"),
     ("b x,", "d x,", ACKNOWLEDGED, 0, "OK"),
@@ -40,7 +40,7 @@ const CASES: &[(&str, &str, &str, i32, &str)] = &[
     ("b x,up,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
     // Lost lines may have a retry, or an acknowledgement.
     ("b x,no x,up,", "d x,", "", 3, "may lack a retry"),
-    ("b x,up,", "", ACKNOWLEDGED, 0, "not proven"),
+    ("b x,up,", "", ACKNOWLEDGED, 3, "whose acknowledgement a log may lack"),
     // A pattern that never matches must not excuse every send.
     ("b x,ok x,", "", "--text 'acknowledged=fine <id>'", 3, "matched none of the sends of p1"),
 ];
@@ -48,7 +48,7 @@ const CASES: &[(&str, &str, &str, i32, &str)] = &[
 #[apply(trial!)]
 fn outcomes_mean_ok_fail_and_info() {
     for (publisher, receiver, flags, code, text) in CASES {
-        let logs = format!("up,b a,ok a,{publisher}|up,d a,{receiver}");
+        let logs = format!("up,b a,ok a,b c,ok c,{publisher}|up,d a,d c,{receiver}");
         let ended = write(&logs).shell(&format!("temblor check p*.txt {SENDS} {flags}"));
         assert_eq!(ended.code, Some(*code), "{logs} {flags}: {}", ended.said());
         assert_says(&ended, text);

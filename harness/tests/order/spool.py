@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """A queue in a shared file: `spool.py pub|sub FILE STORY`. It logs with a plain `print`."""
 
+import io
 import itertools
+import signal
 import sys
 import time
 from pathlib import Path
@@ -42,6 +44,11 @@ def subscribe():
         acknowledged.write_text("." * spool.read_text().count("\n"))
     if life > 1 and story == "slow":
         time.sleep(0.5)
+
+    if story == "timer":
+        sys.stdout = io.TextIOWrapper(io.BufferedWriter(io.FileIO(1, "w", closefd=False)))
+        signal.signal(signal.SIGALRM, lambda *_: sys.stdout.flush())
+        signal.setitimer(signal.ITIMER_REAL, 0.4, 0.4)
 
     while True:
         for message in spool.read_text().split("\n")[acknowledged.stat().st_size : -1]:

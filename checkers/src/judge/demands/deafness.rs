@@ -72,14 +72,14 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut 
                 let name = traffic.end.name(node);
                 let source = describe(traffic, channel);
                 let hint = if group.is_some() { " (list what it should get in `subscribes`)" } else { "" };
-                period_findings.unproven.get_or_insert_with(|| format!("{name} never got a message {source}{hint}"));
+                period_findings.unknown.get_or_insert_with(|| format!("{name} never got a message {source}{hint}"));
             }
         }
     }
 }
 
 /// Judges a subscriber that got no fresh message among `sent`, which are all of one channel. That is a violation if one
-/// of them is overdue, and otherwise may leave the property unproven.
+/// of them is overdue, and otherwise may leave the property unknown.
 fn add_silent_channel(
     traffic: &Traffic<'_>,
     period: &Period,
@@ -125,7 +125,7 @@ fn add_silent_channel(
     if may_have_reconnected || is_silent && (period.is_final() || !fresh.is_empty()) {
         let name = traffic.end.name(node);
         let source = describe(traffic, channel);
-        period_findings.unproven.get_or_insert_with(|| format!("{name} got no message {source} {}", period.describe()));
+        period_findings.unknown.get_or_insert_with(|| format!("{name} got no message {source} {}", period.describe()));
     }
 }
 

@@ -8,7 +8,7 @@ use crate::ledger::logs::events::EventKind;
 use crate::op::Node;
 use crate::property::listed;
 
-/// Why validity is not proven, if a server restarted, but never had to bring back a job.
+/// Why validity is untested, if a server restarted, but never had to bring back a job.
 pub(super) fn describe_untested(traffic: &Traffic<'_>) -> Option<String> {
     let end = traffic.end;
     let ledger = end.ledger;
@@ -44,7 +44,8 @@ fn got_stored_job(traffic: &Traffic<'_>, worker: Node, restart_ns: u64) -> bool 
     let mut times_ns = Vec::new();
     for message in traffic.sent.iter().filter(|message| message.time_ns < restart_ns) {
         if ledger.logs.sends.acknowledgement(message.id).is_some()
-            && let Some(delivery) = deliveries[message.id.at()].filter(|at| at.time > restart_ns)
+            && let Some(delivery) =
+                deliveries[message.id.at()].filter(|at| ledger.earliest_event_ns(worker, at.time) > restart_ns)
         {
             times_ns.push(delivery.time);
         }

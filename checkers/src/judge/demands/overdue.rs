@@ -38,7 +38,7 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
                 // The period proves no violation, but these nodes have not shown that they work.
                 let names = names(traffic, &nodes);
                 period_findings
-                    .unproven
+                    .unknown
                     .get_or_insert_with(|| format!("{names} delivered nothing {}", period.describe()));
             }
         }
@@ -94,9 +94,9 @@ fn absence(traffic: &Traffic<'_>, node: Node, message: &SentMessage<'_>) -> Abse
         event.kind == EventKind::DeliveryLogCut && message.time_ns <= event.at.time && event.at.index < later.index
     });
     match ledger.flushing(node) {
-        Some(Flushing::Buffered) => Absence::Buffered,
+        _ if ledger.is_buffered(node) => Absence::Buffered,
         _ if ledger.may_be_left_out(node, message.id) => Absence::Ambiguous,
-        Some(Flushing::Undeclared) if follows_lost_lines => Absence::Implausible,
+        Some(Flushing::Undeclared) if follows_lost_lines => Absence::CutOff,
         _ => Absence::Proven,
     }
 }

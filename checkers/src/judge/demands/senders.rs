@@ -7,11 +7,23 @@ use std::collections::BTreeMap;
 
 use super::{Period, Traffic};
 use crate::ledger::logs::BROADCAST;
+use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::monitor::Demand;
+use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
 use crate::property::listed;
 
-/// Why the run has not shown that messages arrive after the faults, if a sender fell silent.
+/// The outcome of a sender's last send.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastSend {
+    Acknowledged,
+    /// It was refused or abandoned, or the log lacks the outcome that it has for other sends.
+    Failed,
+    /// The log shows no outcomes, or no send.
+    Unknown,
+}
+
+/// Names the senders that fell silent, and may be stuck.
 pub(super) fn describe_silent(traffic: &Traffic<'_>) -> Option<String> {
     let end = traffic.end;
     let logs = &end.ledger.logs;
@@ -30,13 +42,15 @@ pub(super) fn describe_silent(traffic: &Traffic<'_>) -> Option<String> {
     }
 
     // Keep the silent senders that matter. Without any fresh message, all do. Otherwise only one that sends without
-    // being asked does, and a probe stands in even for that, unless a fault seems to have blocked it.
+    // being asked does, and a probe stands in even for that, unless its log shows that its last send failed.
     let demand_times = demand.began.time..=demand.ended.unwrap_or(end.last).time;
     let has_fresh_message = has_probe || senders.values().flatten().any(|time_ns| demand_times.contains(time_ns));
     senders.retain(|sender, times| {
         let is_silent = !times.iter().any(|time_ns| demand_times.contains(time_ns));
         let sends_by_itself = logs.declares_at(BROADCAST, *sender) && end.requests.asked == 0;
-        is_silent && (!has_fresh_message || sends_by_itself && (!has_probe || seems_blocked(traffic, times)))
+        let last_send = last_send(traffic, *sender, u64::MAX);
+        let is_unexplained = !has_fresh_message || sends_by_itself && (!has_probe || last_send == LastSend::Failed);
+        is_silent && !has_finished(traffic, *sender, times, u64::MAX) && is_unexplained
     });
     if senders.is_empty() {
         return if has_probe {
@@ -57,7 +71,7 @@ pub(super) fn describe_silent(traffic: &Traffic<'_>) -> Option<String> {
     let hint = match (has_probe, logs.sends.has_probes()) {
         (true, _) => "",
         (false, true) => ", and the `probe` command failed",
-        (false, false) => " (if that is by design, add a `probe` command)",
+        (false, false) => " (if that is by design, add a `probe` command, or set `settled = true`)",
     };
     Some(format!("{names} {what} once the system had settled{hint}"))
 }
@@ -69,9 +83,10 @@ fn describe_silent_in(traffic: &Traffic<'_>, period: &Period) -> Option<String> 
     if period.is_final() || end.requests.asked > 0 || !traffic.is_overdue(0, period) {
         return None;
     }
-    let (sender, _) = times_by_sender(traffic).into_iter().find(|(_, times)| {
+    let (sender, _) = times_by_sender(traffic).into_iter().find(|(sender, times)| {
+        let has_finished = has_finished(traffic, *sender, times, period.times.end);
         let has_begun = times.first().is_some_and(|first_ns| *first_ns < period.times.start);
-        has_begun && !times.iter().any(|time_ns| period.times.contains(time_ns))
+        has_begun && !has_finished && !times.iter().any(|time_ns| period.times.contains(time_ns))
     })?;
     Some(format!("{} logged no successful send {}", end.name(sender), period.describe()))
 }
@@ -119,13 +134,35 @@ fn times_by_sender(traffic: &Traffic<'_>) -> BTreeMap<Node, Vec<u64>> {
     senders
 }
 
-/// Whether a sender fell silent at a fault, and stayed so for much longer than it had ever paused.
-fn seems_blocked(traffic: &Traffic<'_>, times: &[u64]) -> bool {
-    let Some(&last_ns) = times.last() else { return true };
-    let expected_ns = last_ns.saturating_add(longest_pause_ns(times).saturating_mul(2));
-    let mut faults = traffic.end.ledger.faults.all();
-    expected_ns < traffic.end.last.time
-        && faults.any(|fault| fault.began.time <= expected_ns && fault.ended.is_none_or(|ended| last_ns <= ended.time))
+/// Whether a sender with sends at these times is just done by `until_ns`: its last send was acknowledged, or it has
+/// neither failed nor met a fault.
+fn has_finished(traffic: &Traffic<'_>, sender: Node, times: &[u64], until_ns: u64) -> bool {
+    match last_send(traffic, sender, until_ns) {
+        LastSend::Acknowledged => true,
+        LastSend::Failed => false,
+        LastSend::Unknown => {
+            !times.is_empty() && traffic.end.ledger.faults.all().all(|fault| fault.began.time >= until_ns)
+        }
+    }
+}
+
+/// What became of the last message that a sender tried to send by this time.
+fn last_send(traffic: &Traffic<'_>, sender: Node, until_ns: u64) -> LastSend {
+    let ledger = traffic.end.ledger;
+    let sends = &ledger.logs.sends;
+    let last = ledger.logs.events.of_node(sender).iter().rev().find_map(|event| match event.kind {
+        EventKind::Broadcast(id) | EventKind::Send(id) | EventKind::Request(id) => {
+            (event.at.time <= until_ns && !sends.is_probe(id)).then_some(id)
+        }
+        _ => None,
+    });
+    match last {
+        Some(id) if sends.acknowledgement(id).is_some() || ledger.messages.get(id).is(MessageFlag::Acknowledged) => {
+            LastSend::Acknowledged
+        }
+        Some(id) if sends.has_failed(id) => LastSend::Failed,
+        _ => LastSend::Unknown,
+    }
 }
 
 fn longest_pause_ns(times: &[u64]) -> u64 {

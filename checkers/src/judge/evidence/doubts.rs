@@ -187,7 +187,7 @@ impl Evidence<'_> {
 
         // `in_gaps` counts the delivered messages whose broadcast can only be in missing lines. Zero gives `None`.
         let needs_broadcasts = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
-        if needs_broadcasts { gaps::unproven(summary.in_gaps, "broadcasts") } else { None }
+        if needs_broadcasts { gaps::may_hide(summary.in_gaps, "broadcasts") } else { None }
     }
 
     /// Why a property is unknown: the system caught up only in the extra time that it got because the host was busy.

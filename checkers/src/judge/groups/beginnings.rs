@@ -1,7 +1,7 @@
 //! Finds the messages that a session lacks before its first delivery from a sender.
 //!
 //! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start
-//! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven. So does any
+//! or `session` op, the subscription may still be under way, so a long loss only puts FIFO order in doubt. So does any
 //! loss if a log hides when the subscription was confirmed, or when the message was sent.
 //!
 //! This runs at the end of a group's replay, on the [`Sessions`] that were recorded during it.
@@ -51,9 +51,9 @@ impl Sessions {
                     let missing = missing_before(first, node, is_sent_during_session, ledger);
                     if session.is_confirmed {
                         add_violations(&missing, (node, session, first), &mut finding, &mut absences, end);
-                        finding = finding.unproven_if_held(self.describe_undated_loss(node, session, first, end));
+                        finding = finding.in_doubt_if_held(self.describe_undated_loss(node, session, first, end));
                     } else if missing.len() >= MIN_SUSPICIOUS_LOSS && !has_confirmed_session {
-                        finding = finding.unproven_if_held(Some(describe_late_start(missing.len(), node, first, end)));
+                        finding = finding.in_doubt_if_held(Some(describe_late_start(missing.len(), node, first, end)));
                     }
                 }
             }

@@ -151,9 +151,9 @@ impl UnusedFilter {
         each.min_by_key(|unused| !unused.is_misread)
     }
 
-    /// Makes a finding about the messages that subscribers must get unknown or unproven, because of this filter.
+    /// Makes a finding about the messages that subscribers must get unknown or untested, because of this filter.
     pub(crate) fn qualify(&self, finding: Finding) -> Finding {
         let why = Some(self.why.clone());
-        if self.is_misread { finding.unknown_if_held(why) } else { finding.unproven_if_held(why) }
+        if self.is_misread { finding.unknown_if_held(why) } else { finding.untested_if_held(why) }
     }
 }

@@ -105,7 +105,7 @@ impl Projection<'_> {
             && let Some(finding) = findings.remove("fifo-order")
         {
             let why = "offsets alone don't tell a redelivery out of order from a return to the last commit";
-            findings.insert("fifo-order", finding.unproven_if_held(Some(why.to_owned())));
+            findings.insert("fifo-order", finding.untested_if_held(Some(why.to_owned())));
         }
 
         self.drop_inapplicable_findings(&mut findings, &judge);

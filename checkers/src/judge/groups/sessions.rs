@@ -406,8 +406,8 @@ impl MissingMessage {
 
         // The node may have delivered the message earlier, in a line that a kill lost or the parser left out.
         match logs.lost.excuse(self.node, self.id).filter(|excuse| excuse.line < until) {
-            Some(excuse) if excuse.is_plausible => Absence::LostLine,
-            Some(_) => Absence::Implausible,
+            Some(excuse) if excuse.is_declared => Absence::LostLine,
+            Some(_) => Absence::CutOff,
             None if ledger.may_be_left_out(self.node, self.id) => Absence::Ambiguous,
             None => Absence::Proven,
         }

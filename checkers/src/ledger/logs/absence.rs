@@ -7,6 +7,7 @@ use super::{BROADCAST, Logs, gaps};
 use crate::ledger::Ledger;
 use crate::ledger::bits::ones;
 use crate::ledger::messages::{Id, MessageFlag};
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
 
 /// The explanation for a missing delivery, from the most harmless one to a violation.
@@ -16,14 +17,14 @@ pub(crate) enum Absence {
     InFlight,
     /// The sender crashed without acknowledging the message.
     SenderCrashed,
-    /// A kill may have lost the line.
+    /// A kill has lost the line, within the bounds that the description declares.
     LostLine,
+    /// A kill may have lost the line, but nothing says so. This and the next two put a property in doubt.
+    CutOff,
     /// A log is buffered, so it may lack the line, or not show when the message was sent.
     Buffered,
     /// The line may be among those that were left out, because their numbers fit several incarnations of the sender.
     Ambiguous,
-    /// A kill can have lost the line, but only under unlikely assumptions. The property is then unknown.
-    Implausible,
     /// The line may be in a gap of the log.
     InGap,
     /// The line may be unflushed, or the message on its way. The user can decide that with `flushed` or `settled`.
@@ -61,7 +62,7 @@ impl Ledger {
 
         let excuse = logs.lost.excuse(node, id);
         let is_unflushed = logs.get(node).is_some_and(|log| log.is_unflushed);
-        if excuse.is_some_and(|excuse| excuse.is_plausible) {
+        if excuse.is_some_and(|excuse| excuse.is_declared) {
             Absence::LostLine
         } else if self.may_be_left_out(node, id) {
             Absence::Ambiguous
@@ -72,7 +73,7 @@ impl Ledger {
         } else if is_unflushed || !logs.is_due(id) {
             Absence::Undecided
         } else if excuse.is_some() {
-            Absence::Implausible
+            Absence::CutOff
         } else if logs.queued.contains(node, id) {
             Absence::Queued
         } else {
@@ -150,18 +151,31 @@ impl Absences {
                 "the receivers were still working through a backlog, and lack {queued} of its messages; {advice}"
             ));
         }
-        gaps::unproven(self.count(Absence::InGap), "deliveries")
-            .or_else(|| logs.implausible(self.count(Absence::Implausible)))
+        gaps::may_hide(self.count(Absence::InGap), "deliveries")
     }
 
-    /// The losses that had to be excused, in words.
+    /// Why the missing deliveries put a property in doubt, if they do.
+    pub(crate) fn doubt(&self, logs: &Logs) -> Option<String> {
+        let lacking = |absence, why: &str| {
+            let count = self.count(absence);
+            (count > 0).then(|| format!("the logs lack deliveries ({count}), but {why}"))
+        };
+        logs.cut_off(self.count(Absence::CutOff))
+            .or_else(|| lacking(Absence::Buffered, &format!("a log is buffered ({FLUSH_HINT})")))
+            .or_else(|| lacking(Absence::Ambiguous, "their numbers fit several incarnations (log a unique <id>)"))
+    }
+
+    /// Whether some delivery is missing that was not just on its way.
+    pub(crate) fn has_loss(&self) -> bool {
+        let losses =
+            [Absence::SenderCrashed, Absence::LostLine, Absence::CutOff, Absence::Buffered, Absence::Ambiguous];
+        losses.into_iter().any(|absence| self.count(absence) > 0)
+    }
+
+    /// The losses that a fact or the description excuses, in words.
     pub(crate) fn excused_losses(&self) -> Option<String> {
-        let causes = [
-            (Absence::SenderCrashed, "a crash of their sender"),
-            (Absence::LostLine, "the lost end of a log"),
-            (Absence::Buffered, "a buffered log"),
-            (Absence::Ambiguous, "reused numbers"),
-        ];
+        let causes =
+            [(Absence::SenderCrashed, "a crash of their sender"), (Absence::LostLine, "the lost end of a log")];
         let notes = Vec::from_iter(causes.into_iter().filter_map(|(absence, cause)| self.note(absence, cause)));
         (!notes.is_empty()).then(|| notes.join("; "))
     }

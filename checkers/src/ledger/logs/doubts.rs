@@ -5,6 +5,7 @@
 //! did not occur. A `report` is the `f` of the op that a property needs; several keys may supply it.
 
 use super::{BROADCAST, DELIVER, Logs};
+use crate::logs::{FLUSH_HINT, Flushing};
 use crate::text::quoted;
 
 impl Logs {
@@ -97,16 +98,32 @@ impl Logs {
         keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()
     }
 
-    /// Why a property is unknown if it needs this many excuses that are not plausible.
-    pub(crate) fn implausible(&self, count: u64) -> Option<String> {
-        let is_undeclared = self.monitor.as_ref().is_some_and(|monitor| monitor.has_undeclared());
-        let why = if is_undeclared {
-            "the kill may have cut off their lines (if the program writes each line at once, set `flushed = true` on its \
-             process; if not, `flushed = false`)"
-        } else {
-            "they are unlikely to be among its lost lines, but the logs can't rule that out"
+    /// Why a property is in doubt if this many deliveries are missing, and only a guess puts them among lost lines.
+    pub(crate) fn cut_off(&self, count: u64) -> Option<String> {
+        if count == 0 {
+            return None;
+        }
+
+        // The advice is for the receiver whose log shows the least.
+        let habits = self.monitor.iter().flat_map(|monitor| &monitor.habits);
+        let killed = habits.filter(|(node, _)| self.get(**node).is_some_and(|log| !log.cuts.is_empty()));
+        let receivers = killed.filter(|(node, _)| self.declares_at(DELIVER, **node)).map(|(_, habits)| habits);
+        let weakest = receivers.max_by_key(|habits| (habits.delay_ns.is_none(), habits.flushing));
+        let why = match weakest.map(|habits| (habits.flushing, habits.delay_ns, habits.acknowledges_first)) {
+            Some((Some(Flushing::Declared), _, None)) => {
+                "a thread was busy at the kill (if the program acknowledges a \
+                message before it logs it, set `acknowledges-first = true` on its process; if not, `acknowledges-first \
+                = false`)"
+                    .to_owned()
+            }
+            Some((Some(Flushing::Undeclared), ..)) => "the kill may have cut off their lines (if the program writes \
+                each line at once, set `flushed = true` on its process; for a logger on a timer, `flushed = \"1s\"`)"
+                .to_owned(),
+            Some((Some(Flushing::Buffered), None, _)) => format!("its log is buffered ({FLUSH_HINT})"),
+            Some(_) => "they are unlikely to be among its lost lines, but the logs can't rule that out".to_owned(),
+            None => "the kill may have cut off their lines".to_owned(),
         };
-        (count > 0).then(|| format!("a killed node lacks deliveries ({count}); {why}"))
+        Some(format!("a killed node lacks deliveries ({count}); {why}"))
     }
 
     /// The deliveries that no order compares, in words.

@@ -105,6 +105,6 @@ impl NodeGaps {
 }
 
 /// Why a property is unknown if these things may be in the gaps of logs.
-pub(crate) fn unproven(count: u64, things: &str) -> Option<String> {
+pub(crate) fn may_hide(count: u64, things: &str) -> Option<String> {
     (count > 0).then(|| format!("{things} may be in the missing lines of a log ({count})"))
 }

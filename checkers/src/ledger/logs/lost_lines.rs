@@ -6,13 +6,9 @@
 //!
 //! The checkers take such a message as delivered at the cut, and judge all else as on a node that never crashed.
 //!
-//! Some excuses are only possible, not plausible. If one incarnation logs 2, 3 and 5, then the incarnation before may
-//! have delivered 2, 3 and 4, and the broker may have sent only 2 and 3 again. A property that needs such an excuse is
-//! unknown.
-//!
-//! A run that monitors its logs knows more. There, only a buffered log has plausible lost lines. Any other can lack
-//! just the messages that were [`in_progress`] at the kill. It can lack more, but not plausibly, if the user has not
-//! declared that it flushes each line.
+//! An OK only rests on an excuse that the description declares: a message that was [`in_progress`] in a program that
+//! acknowledges first, or one that fits into the delay of a logger on a [`timer`]. Any other excuse is a guess, and
+//! puts the property in doubt.
 
 mod constraints;
 mod delivery_order;
@@ -20,6 +16,7 @@ mod happens_before;
 mod in_progress;
 mod precedence;
 mod receiver;
+mod timer;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +25,7 @@ use self::constraints::{Constraints, RequiredOrders};
 use self::delivery_order::{SenderOrder, logged_order};
 use self::happens_before::HappensBefore;
 use self::receiver::{LogCut, Receiver, Repeats};
+use self::timer::{Fit, Timer};
 use super::DELIVER;
 use super::estimates::send_times::{Certainty, MARGIN_NS, SendTimes};
 use crate::header::{Condition, Crashes};
@@ -54,8 +52,8 @@ pub(crate) struct LostLines {
 pub(crate) struct Excuse {
     /// The line of the first cut at which the delivery fits.
     pub line: u64,
-    /// Whether an OK may rest on this excuse.
-    pub is_plausible: bool,
+    /// Whether the description declares this excuse, so that an OK may rest on it.
+    pub is_declared: bool,
     /// Whether the node logs the message after all, but out of order.
     pub is_logged_later: bool,
     /// Whether a busy thread may have been about to log the message.
@@ -111,7 +109,7 @@ impl LostLines {
 
         // Each excuse fits by itself, but those of different nodes may exclude each other.
         if !assumed_deliveries.is_empty() && !context.fit_together(&assumed_deliveries, &in_one_order) {
-            lost.excuses.values_mut().for_each(|excuse| excuse.is_plausible = false);
+            lost.excuses.values_mut().for_each(|excuse| excuse.is_declared = false);
         }
         lost.assumed = assumed_deliveries.values().map(Vec::len).sum();
         lost
@@ -133,7 +131,7 @@ impl LostLines {
             let Some(allowed) = full_history.excuse(*node, id) else { return false };
 
             excuse.line = excuse.line.max(allowed.line);
-            excuse.is_plausible &= allowed.is_plausible;
+            excuse.is_declared &= allowed.is_declared;
             true
         });
     }
@@ -147,7 +145,7 @@ impl LostLines {
         self.excuses.range((node, Id(0))..=(node, Id(u32::MAX))).map(|((_, id), excuse)| (*id, *excuse))
     }
 
-    /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the plausible ones
+    /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the declared ones
     /// fit.
     fn excuse_receivers(
         &mut self,
@@ -155,8 +153,6 @@ impl LostLines {
         peers: &[&Receiver],
         context: &Context<'_>,
     ) -> AssumedDeliveries {
-        let likely_happens_before =
-            LazyCell::new(|| HappensBefore::new(context, Certainty::Likely, &AssumedDeliveries::new()));
         let promised = context.promises.sender_order;
 
         // Try the promised orders first. If the logs break those anyway, drop total order, then causal, and then FIFO.
@@ -167,7 +163,7 @@ impl LostLines {
         let mut assumed_deliveries = AssumedDeliveries::new();
         for receiver in group.iter().filter(|receiver| context.needs_excuses(receiver.node)) {
             for (attempt, orders) in strongest_first.iter().enumerate() {
-                let constraints = Constraints::new(context, receiver, orders, &likely_happens_before);
+                let constraints = Constraints::new(context, receiver, orders);
                 if attempt == 0 && context.ledger.flushing(receiver.node) != Some(Flushing::Declared) {
                     self.excuse_out_of_order(&constraints, orders);
                 }
@@ -185,20 +181,28 @@ impl LostLines {
     /// Adds the messages that a receiver never logged.
     fn excuse_missing(&mut self, constraints: &Constraints<'_>, assumed_deliveries: &mut AssumedDeliveries) {
         let Constraints { context, receiver, .. } = constraints;
-        let flushing = context.ledger.flushing(receiver.node);
+        let ledger = context.ledger;
+        let habits = ledger.habits(receiver.node);
         let in_progress = in_progress::assign(constraints, self);
-        for (id, _) in context.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
+        let timer = habits.delay_ns.map(|_| Timer::new(constraints));
+        for (id, _) in ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
             let Some(first) = constraints.first_possible_cut(id) else { continue };
-            let has_index = context.has_free_index || context.is_logged(id);
 
-            // A log that flushes each line can only lack a message that was in progress.
-            let plausible_cut = match (in_progress.get(&id), flushing) {
-                (Some(cut), _) => Some(*cut),
-                (None, Some(Flushing::Declared)) => continue,
-                (None, Some(Flushing::Undeclared)) => None,
-                (None, None | Some(Flushing::Buffered)) => constraints.last_plausible_cut(id).filter(|_| has_index),
+            let declared_cut = match (in_progress.get(&id), &timer) {
+                (Some(cut), _) => {
+                    let is_kill = ledger.logs.is_kill(receiver.node, cut.at.index);
+                    (is_kill && habits.acknowledges_first == Some(true)).then_some(*cut)
+                }
+                (None, Some(timer)) => match timer.fit(id) {
+                    Fit::At(cut) => (context.has_free_index || context.is_logged(id)).then_some(cut),
+                    Fit::Unlikely => None,
+                    Fit::Never => continue,
+                },
+                // A log that flushes each line can only lack a message that was in progress.
+                (None, None) if habits.flushing == Some(Flushing::Declared) => continue,
+                (None, None) => None,
             };
-            if let Some(cut) = plausible_cut
+            if let Some(cut) = declared_cut
                 && context.is_needed(id)
             {
                 assumed_deliveries.entry((receiver.node, cut.position)).or_default().push(id);
@@ -206,7 +210,7 @@ impl LostLines {
 
             let excuse = Excuse {
                 line: first.at.index,
-                is_plausible: plausible_cut.is_some() || flushing == Some(Flushing::Buffered),
+                is_declared: declared_cut.is_some(),
                 is_logged_later: false,
                 is_in_progress: in_progress.contains_key(&id),
             };
@@ -223,7 +227,7 @@ impl LostLines {
         for line in constraints.out_of_order_lines() {
             if let Some(cut) = constraints.cut_with_original(line, &proven) {
                 let excuse =
-                    Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true, is_in_progress: false };
+                    Excuse { line: cut.at.index, is_declared: false, is_logged_later: true, is_in_progress: false };
                 self.excuses.insert((receiver.node, line.id), excuse);
                 self.possible_repeats += 1;
             }

@@ -7,22 +7,39 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::logs::{DEMAND, FAULT_FREE, Flushing};
-use crate::op::{Node, Op, Other};
+use crate::logs::{DEMAND, FAULT_FREE, Flushing, Summary};
+use crate::op::{Names, Node, Op, Other};
 
 /// Exists if temblor followed the logs during the run, rather than reading log files afterwards.
 #[derive(Clone, Default)]
 pub(crate) struct LogMonitor {
     /// How long the system may take to recover, in ns.
     pub settle_ns: u64,
-    /// By node: whether its program writes each line at once.
-    pub flushing: BTreeMap<Node, Flushing>,
+    pub habits: BTreeMap<Node, LogHabits>,
     /// The fault-free periods before the heal: when each began, in ns, and the line that ends it.
     pub fault_free_periods: Vec<(u64, Moment)>,
     /// The time of the latest heal, in ns.
     pub heal_ns: u64,
     /// The latest demand since then.
     pub demand: Option<Demand>,
+}
+
+/// How the programs of a node write their lines.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LogHabits {
+    /// `None` if the run did not monitor the log.
+    pub flushing: Option<Flushing>,
+    /// For a buffered log: how long its program runs at most before it writes a line, in ns, if that is declared.
+    pub delay_ns: Option<u64>,
+    /// Whether the program acknowledges a message before it logs it, if that is declared.
+    pub acknowledges_first: Option<bool>,
+}
+
+impl LogHabits {
+    /// Whether a line may come any time after its event.
+    fn is_buffered(self) -> bool {
+        self.flushing == Some(Flushing::Buffered) && self.delay_ns.is_none()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -59,20 +76,61 @@ impl LogMonitor {
         self.demand = None;
     }
 
-    pub(crate) fn has_buffered(&self) -> bool {
-        self.flushing.values().any(|flushing| *flushing == Flushing::Buffered)
+    /// Takes the nodes' habits from the summary of the logs.
+    pub(crate) fn record_habits(&mut self, summary: &Summary, names: &Names) {
+        self.habits.clear();
+        for (name, flushing) in &summary.flushing {
+            let habits = LogHabits {
+                flushing: Some(*flushing),
+                delay_ns: summary.flush_delays_us.get(name).map(|us| us.saturating_mul(1_000)),
+                acknowledges_first: summary.acknowledges_first.get(name).copied(),
+            };
+            self.habits.extend(names.find(name).map(|node| (node, habits)));
+        }
     }
 
-    /// Whether the user has not said of some program whether it flushes its lines.
-    pub(crate) fn has_undeclared(&self) -> bool {
-        self.flushing.values().any(|flushing| *flushing == Flushing::Undeclared)
+    pub(crate) fn has_buffered(&self) -> bool {
+        self.habits.values().any(|habits| habits.is_buffered())
+    }
+
+    /// The longest time for which a logger on a timer holds a line back, in ns.
+    pub(crate) fn longest_delay_ns(&self) -> u64 {
+        self.habits.values().filter_map(|habits| habits.delay_ns).max().unwrap_or(0)
     }
 }
 
 impl Ledger {
+    pub(crate) fn habits(&self, node: Node) -> LogHabits {
+        let habits = self.logs.monitor.as_ref().and_then(|monitor| monitor.habits.get(&self.members.first(node)));
+        habits.copied().unwrap_or_default()
+    }
+
     /// When a node writes its lines; `None` if the run did not monitor its log.
     pub(crate) fn flushing(&self, node: Node) -> Option<Flushing> {
-        self.logs.monitor.as_ref()?.flushing.get(&self.members.first(node)).copied()
+        self.habits(node).flushing
+    }
+
+    /// The earliest time of an event whose line a node had not written before `written_ns`. A logger's timer only
+    /// counts the time in which its process could run.
+    pub(crate) fn earliest_event_ns(&self, node: Node, written_ns: u64) -> u64 {
+        let Some(mut left_ns) = self.habits(node).delay_ns else { return written_ns };
+        let suspensions = self.faults.all_that_affect_time().filter(|fault| fault.suspends());
+        let own = suspensions.filter(|fault| fault.node == Some(node) || fault.nodes.contains(&node));
+        let mut stops = Vec::from_iter(own.map(|fault| (fault.began.time, fault.ended.map_or(u64::MAX, |at| at.time))));
+        stops.extend(&self.service.late);
+        stops.sort_unstable_by_key(|(_, until_ns)| std::cmp::Reverse(*until_ns));
+
+        // Go back in time, and skip each stop on the way.
+        let mut earliest_ns = written_ns;
+        for (from_ns, until_ns) in stops {
+            let running_ns = earliest_ns.saturating_sub(until_ns);
+            if running_ns >= left_ns {
+                break;
+            }
+            left_ns -= running_ns;
+            earliest_ns = earliest_ns.min(from_ns);
+        }
+        earliest_ns.saturating_sub(left_ns)
     }
 
     /// Whether the log of a node may have lost lines at some place after this one.
@@ -81,8 +139,8 @@ impl Ledger {
         self.logs.gaps.is_after(node, line) || is_cut && self.flushing(node) != Some(Flushing::Declared)
     }
 
-    /// Whether the run knows that a node buffers its lines.
+    /// Whether the run knows that a node buffers its lines, and not for how long.
     pub(crate) fn is_buffered(&self, node: Node) -> bool {
-        self.flushing(node) == Some(Flushing::Buffered)
+        self.habits(node).is_buffered()
     }
 }

@@ -63,8 +63,8 @@ pub(super) struct Outcome {
     pub tally: Tally<Inversion>,
     /// How many deliveries could have been a violation.
     pub exercised: u64,
-    /// How many missing causes are excused only by an implausible loss of log lines in a kill.
-    pub implausible: u64,
+    /// How many missing causes are excused only by an guessed loss of log lines in a kill.
+    pub guessed: u64,
 }
 
 /// The graph of causes. The first vertices are the messages, by id; the rest are prefixes.
@@ -241,7 +241,7 @@ impl<'a> Graph<'a> {
 
     /// Checks the deliveries of all nodes: by the weak form if `gaps` are allowed, otherwise by the strict one.
     pub(super) fn check(&self, gaps: FifoGaps) -> Outcome {
-        let mut outcome = Outcome { tally: Tally::new(), exercised: 0, implausible: 0 };
+        let mut outcome = Outcome { tally: Tally::new(), exercised: 0, guessed: 0 };
         for (node, trace) in (0..).map(Node).zip(&self.trace.0) {
             self.check_node(node, trace, gaps, &mut outcome);
         }
@@ -294,12 +294,12 @@ impl<'a> Graph<'a> {
         }
 
         // The strict form has excused each missing cause that may be among the node's lost lines. Count the cases in
-        // which such a loss is too unlikely to support a pass. A message that the node logs later is left out, because
+        // which that is only a guess. A message that the node logs later is left out, because
         // it already makes every order property unknown.
         for (id, excuse) in self.ledger.logs.lost.at_node(node) {
-            let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
-            if gaps == FifoGaps::Forbidden && is_implausible && first_effect[id.at()].0 != NONE {
-                outcome.implausible += 1;
+            let is_guess = !excuse.is_declared && !excuse.is_logged_later;
+            if gaps == FifoGaps::Forbidden && is_guess && first_effect[id.at()].0 != NONE {
+                outcome.guessed += 1;
             }
         }
     }

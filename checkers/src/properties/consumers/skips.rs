@@ -115,9 +115,9 @@ pub(super) fn check_offsets(receiver: &Receiver, stride: u64, end: &HistoryEnd<'
         (between_sessions > 0).then(|| format!("offsets that a node missed between its sessions: {between_sessions}"));
     let spacing = (stride > 1).then(|| format!("its offsets count in steps of {stride}"));
     let has_only_two_offsets = stride > 1 && first_deliveries(receiver).len() == 2;
-    let unproven = has_only_two_offsets
+    let untested = has_only_two_offsets
         .then(|| format!("two offsets that are {stride} apart don't show whether any were skipped"));
-    finding.with_absences(&absences, &ledger.logs).unproven_if_held(unproven).with_notes([note, spacing])
+    finding.with_absences(&absences, &ledger.logs).untested_if_held(untested).with_notes([note, spacing])
 }
 
 /// By offset: its first delivery at any member.

@@ -10,6 +10,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::POLLING_NS;
 use crate::ledger::logs::absence::{Absence, Absences};
+use crate::logs::FLUSH_HINT;
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Finding, HistoryEnd};
@@ -73,7 +74,7 @@ pub(super) fn check(receiver: &Receiver, end: &HistoryEnd<'_>) -> Finding {
 
     let races =
         (too_close > 0).then(|| format!("deliveries at different consumers were too close to be ordered: {too_close}"));
-    finding.with_absences(&absences, &ledger.logs).unproven_if_held(lacks_clock(receiver, end)).unproven_if_held(races)
+    finding.with_absences(&absences, &ledger.logs).untested_if_held(lacks_clock(receiver, end)).with_notes([races])
 }
 
 /// Why the order between the members is unknown, if several have deliveries.
@@ -85,7 +86,10 @@ fn lacks_clock(receiver: &Receiver, end: &HistoryEnd<'_>) -> Option<String> {
         return Some("log files have no common clock, so they don't show the order between consumers".to_owned());
     }
     let buffered = receiver.members.iter().find(|node| end.ledger.is_buffered(**node))?;
-    Some(format!("{} buffers its log, so nothing shows the order between consumers", end.name(*buffered)))
+    Some(format!(
+        "{} buffers its log, so nothing shows the order between consumers ({FLUSH_HINT})",
+        end.name(*buffered)
+    ))
 }
 
 /// Checks every delivery, and keeps for each item the one that is least certain to be late, because any of an item's
@@ -114,7 +118,15 @@ fn check_each_item(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Order
                 .late
                 .iter()
                 .any(|&(from, to)| from < early.at.time + POLLING_NS && late.at.time < to + POLLING_NS);
-            (if was_busy { Lateness::BusyHost } else { Lateness::Proven }, early)
+            // A logger on a timer may have held the line back.
+            let lateness = if ledger.earliest_event_ns(late.node, late.at.time) <= early.at.time + POLLING_NS {
+                Lateness::TooClose
+            } else if was_busy {
+                Lateness::BusyHost
+            } else {
+                Lateness::Proven
+            };
+            (lateness, early)
         } else if has_clock && let Some(early) = arrived.ahead_of(late, ledger) {
             (Lateness::TooClose, early)
         } else {
@@ -184,10 +196,10 @@ impl OrderCheck {
         let logs = &ledger.logs;
         let absences = receiver.members.iter().map(|&node| match logs.lost.excuse(node, id) {
             Some(excuse) if excuse.line < self.early.at.index || logs.summary.of_files && node != self.early.node => {
-                if excuse.is_plausible {
+                if excuse.is_declared {
                     Absence::LostLine
                 } else {
-                    Absence::Implausible
+                    Absence::CutOff
                 }
             }
             _ if !logs.gaps.covers(node, id) => Absence::InGap,

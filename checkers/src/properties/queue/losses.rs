@@ -8,7 +8,7 @@ use super::proof;
 use super::record::{Dequeue, QueueHistory};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
-use crate::property::{Finding, HistoryEnd, Note, RunEnd, listed};
+use crate::property::{Finding, HistoryEnd, RunEnd, listed};
 use crate::tally::{Tally, ViolationKind};
 use crate::unknown::{Unknown, UnknownKind};
 
@@ -72,12 +72,11 @@ pub(crate) fn losses(history: &QueueHistory, end: &HistoryEnd<'_>) -> Finding {
         None
     };
 
-    // This note only applies if the property held.
     let excused = format!(
         "{} of {total} acknowledged elements never came out, and only dequeues without a reply excuse them",
         gone.len()
     );
-    Finding { note: Some(Note::Excused(excused)), ..finding.unknown_if_held(unknown) }
+    finding.unknown_if_held(unknown).untested_if_held(Some(excused))
 }
 
 /// Whether so many elements need an excuse that the run earns no OK.

@@ -4,7 +4,7 @@
 //! never delivered x, its deliveries end before x, so it may only have messages that the others deliver before x.
 //!
 //! The ledger has an [`Excuse`] for each delivery that may be among lost lines. A skip is proven if no excuse explains
-//! it. It is only likely if an implausible one does, such as a broker that redelivered just some of the lost messages.
+//! it. It is only likely if one does that the description does not declare.
 
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
@@ -45,7 +45,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &HistoryEnd<'_>
         }
         likely_skips += 1;
     }
-    finding.unknown_if_held(ledger.logs.implausible(likely_skips))
+    finding.in_doubt_if_held(ledger.logs.cut_off(likely_skips))
 }
 
 /// Whether only kills have taken lines from the log of a node.
@@ -68,8 +68,8 @@ fn lacks_any(node: Node, other: Node, ledger: &Ledger) -> bool {
 fn find_skip(node: Node, other: Node, certainty: Certainty, end: &HistoryEnd<'_>) -> Option<Skip> {
     let ledger = end.ledger;
     let logs = &ledger.logs;
-    // A proof must survive every excuse, and a likely skip only the plausible ones.
-    let is_accepted = |excuse: Excuse| excuse.is_plausible || certainty == Certainty::Proven;
+    // A proof must survive every excuse, and a likely skip only the declared ones.
+    let is_accepted = |excuse: Excuse| excuse.is_declared || certainty == Certainty::Proven;
 
     // Find the first delivery of `other` that `node` lacks without an excuse, and collect those up to there.
     let mut delivered_by_other = Bits::default();

@@ -147,7 +147,7 @@ impl WorkerPool<'_> {
         // A final attempt is not repeated, even if it proved nothing.
         attempt.is_final = match attempt.outcome {
             // In virtual time, a plan always gives the same history.
-            RunOutcome::Untested { gap: Gap::PlantedBug, .. } => cell.executor != Executor::Processes,
+            RunOutcome::Untested(Gap::PlantedBug) => cell.executor != Executor::Processes,
             RunOutcome::NoVerdict(_) => attempt.is_final || cell.executor != Executor::Processes,
             // Reports list the exits that a fault has excused, and the worklist the items that were tried.
             _ => {
@@ -170,7 +170,7 @@ impl WorkerPool<'_> {
 
         let mut draft = Draft::in_memory(run_number, cell, plan, &verdict, &facts, self.context.folder.path());
         let needs_no_files =
-            cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Ok | RunOutcome::Untested { .. });
+            cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Ok | RunOutcome::Untested(_));
         if !needs_no_files && !self.skip_repeat(cell, &mut draft.line, slot) {
             return Ok(None);
         }
@@ -240,10 +240,10 @@ fn class_in_search(
         observed.as_ref().is_some_and(|observed| observed.is_unstarted || planned.saturates && !is_final);
     match draft.class.outcome {
         RunOutcome::NoVerdict(_) if is_plan_unfair && awaited.is_none() => {
-            Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
+            Class::new(RunOutcome::Untested(Gap::Everything), &draft.class.why)
         }
         RunOutcome::Ok if planned.items.is_some() && draft.line.hits.values().all(|count| *count == 0) => {
-            Class::new(RunOutcome::untested(Gap::Recording), "a recording without faults")
+            Class::new(RunOutcome::Untested(Gap::Recording), "a recording without faults")
         }
         _ => draft.class.clone(),
     }

@@ -128,7 +128,7 @@ fn batch_line(
         ..Reached::default()
     };
 
-    let untested = |why| Class::new(RunOutcome::untested(Gap::Everything), why);
+    let untested = |why| Class::new(RunOutcome::Untested(Gap::Everything), why);
     let class = match kept {
         Some(KeptRun { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
             line.ops = verdict.counts.ops;

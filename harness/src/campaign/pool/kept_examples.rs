@@ -1,4 +1,4 @@
-//! Remembers of which expected failures and excused exits a campaign has kept a run. One example of each is enough.
+//! Remembers of which expected failures, doubts and excused exits a campaign has kept a run. One example of each is enough.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +13,8 @@ pub(super) struct KeptExamples {
     labels: BTreeSet<String>,
     /// The keys of the causes of expected failures.
     causes: BTreeSet<String>,
+    /// The keys of doubts, with their systems.
+    doubts: BTreeSet<String>,
     /// The keys of process exits that a fault has excused.
     exits: BTreeSet<String>,
 }
@@ -30,6 +32,11 @@ impl KeptExamples {
             is_new |= self.causes.len() < CAUSES_MAX && self.causes.insert(key.clone());
         }
         is_new
+    }
+
+    /// Adds the doubt of a run. Returns whether it had no example yet.
+    pub(crate) fn add_doubt(&mut self, key: String) -> bool {
+        self.doubts.insert(key)
     }
 
     /// Adds the excused exits of a kept run.

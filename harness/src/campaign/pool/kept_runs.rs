@@ -12,6 +12,7 @@ use crate::campaign::records::record::RunLine;
 use crate::config::options::{Executor, Keep};
 use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
+use crate::runner::engine::outcome::Doubt;
 use crate::runner::engine::pool::Slot;
 use crate::store::folder::move_run;
 use crate::store::history::History;
@@ -33,6 +34,9 @@ impl WorkerPool<'_> {
         let mut is_wanted = is_kept(line.mark) && !is_repeat;
         if is_wanted && line.is_expected() {
             is_wanted = self.state().kept_examples.add_expected(&line);
+        }
+        if is_wanted && let Some(doubt) = line.undecided().filter(|why| why.doubt == Doubt::Unchecked) {
+            is_wanted = self.state().kept_examples.add_doubt(format!("{} {}", line.system, doubt.key()));
         }
         // Once the journal is full, a run that passes is only counted, and has no line that could name its folder.
         let keeps_all = self.context.definition.keep == Keep::All && !self.state().journal.is_full();

@@ -14,6 +14,7 @@ mod dispatch;
 mod exploring;
 mod failures;
 mod follow_ups;
+mod further_plans;
 mod invalid_draws;
 mod kept_examples;
 mod kept_runs;
@@ -466,7 +467,11 @@ impl<'a> WorkerPool<'a> {
                 break;
             }
         }
-        Ok(line)
+        // Only the first run of a cell draws further plans, so that they don't depend on which runs end first.
+        match line {
+            Some(line) if run_number < cells as u64 => self.run_further_plans(line, cell, request, slot).map(Some),
+            line => Ok(line),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, PoolState> {

@@ -120,6 +120,8 @@ impl PoolState {
         let progress = &mut self.cell_progress[cell_index];
         progress.has_tested |= line.mark != RunMark::HardlyTested;
         progress.shortest = Some(progress.shortest.map_or(took, |shortest| shortest.min(took)));
+        let main_cell = self.main_cell(cell_index);
+        self.cell_progress[main_cell].evidence.add(line);
 
         self.finished += 1;
         self.longest_run = self.longest_run.max(took);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::attempts::AttemptResult;
+use super::further_plans::SearchEvidence;
 use super::{PoolState, STATUS_INTERVAL, WorkerPool};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::search::{PlanRequest, PlannedRun, Searcher};
@@ -39,6 +40,8 @@ pub(super) struct CellProgress {
     pub has_tested: bool,
     /// How long the shortest run took.
     pub shortest: Option<Duration>,
+    /// In the first cell of a group: what the whole group has tested.
+    pub evidence: SearchEvidence,
 }
 
 /// Whether a cell is next among the workloads of its system. The first one gets every other turn.
@@ -57,6 +60,11 @@ pub(super) fn has_turn(cell_progress: &[CellProgress], cell_index: usize) -> boo
 }
 
 impl PoolState {
+    /// The first cell of this one's group.
+    pub(super) fn main_cell(&self, cell_index: usize) -> usize {
+        self.cell_progress[cell_index].group.first().copied().unwrap_or(cell_index)
+    }
+
     /// Whether the next run of a cell is the first of its system.
     pub(super) fn is_first_of_system(&self, cell_index: usize) -> bool {
         let CellProgress { group, begun, has_tested, .. } = &self.cell_progress[cell_index];
@@ -158,7 +166,13 @@ impl WorkerPool<'_> {
             && !request.is_first
             && !is_in_memory
             && !searcher.owes_run(request.cell_index, request.cell);
-        let planned = if would_be_stopped { None } else { searcher.choose(request)? };
+        let planned = if would_be_stopped {
+            None
+        } else if let Some(plan) = self.further_plan_of_search(request)? {
+            Some(searcher.adopt(request, plan))
+        } else {
+            searcher.choose(request)?
+        };
 
         let is_early = searcher.has_untried_pairs();
         let mut state = self.state();
@@ -254,7 +268,7 @@ impl WorkerPool<'_> {
             && result.draft.class.outcome != RunOutcome::NoVerdict(Doubt::CrashedAtStart)
             && let Some(draw) = self.invalid_draw(cell, plan, slot)?
         {
-            result.draft.class = Class::new(RunOutcome::untested(Gap::Everything), draw.in_words());
+            result.draft.class = Class::new(RunOutcome::Untested(Gap::Everything), draw.in_words());
             result.files = None;
             result.next = if planned.items.is_some() { Next::Keep } else { Next::ReplacePlan };
             searcher.avoid(draw);

@@ -29,6 +29,9 @@ pub(crate) struct RunDetails {
     /// Why each earlier attempt at the run was discarded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub repeated_because: Vec<String>,
+    /// Whether an untested run had something to judge, though too little.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partly_tested: bool,
     /// Whether the host was busy while the system failed to start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_host_busy: bool,
@@ -75,7 +78,7 @@ pub(crate) struct Caveats {
     /// The runs that repeated a failure, and were neither kept nor shrunk.
     #[serde(skip_serializing_if = "is_zero")]
     pub unexamined_repeats: u64,
-    /// The runs that are "OK, but untested".
+    /// In journals up to 0.8: the untested runs that had no other gap.
     #[serde(skip_serializing_if = "is_zero")]
     pub untested_runs: u64,
 }

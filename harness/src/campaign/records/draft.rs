@@ -14,11 +14,10 @@ use super::reached::Reached;
 use super::record::{FailureLine, RunLine, has_causes};
 use super::status::{RunMark, is_promised};
 use crate::campaign::settings::cells::Cell;
-use crate::report::excused_losses;
 use crate::runner::engine::cause::{causes_in, wording};
 use crate::runner::engine::class::Class;
+use crate::runner::engine::evidence::Evidence;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::tally::Tolerance;
 use crate::runner::expected::{SplitViolations, sort};
 use crate::runner::planted_bugs::violates;
 use crate::runner::trial::first_failure;
@@ -55,7 +54,7 @@ impl Draft {
         let sorted = sort(&cell.system.expected_failures(), &run.verdict, run.path());
         let class = Class::of(&run.verdict, &sorted, Some(run), &cell.system);
         let mut draft = Self::of_verdict(run_number, cell, plan, run.verdict(), class);
-        draft.add_facts(cell, run.verdict(), run.facts());
+        draft.add_facts(cell, plan, run.verdict(), run.facts());
         draft.set_expected_aside(sorted);
         if has_causes(cell) {
             draft.find_causes(cell, run);
@@ -75,7 +74,7 @@ impl Draft {
         let sorted = sort(&cell.system.expected_failures(), verdict, scratch);
         let class = Class::of(verdict, &sorted, None, &cell.system);
         let mut draft = Self::of_verdict(run_number, cell, plan, verdict, class);
-        draft.add_facts(cell, verdict, facts);
+        draft.add_facts(cell, plan, verdict, facts);
         draft.set_expected_aside(sorted);
         draft
     }
@@ -88,13 +87,12 @@ impl Draft {
                 Class::new(RunOutcome::Ok, format!("{} violated {}", bug.name, bug.property))
             }
             Some(bug) => Class::new(
-                RunOutcome::untested(Gap::PlantedBug),
+                RunOutcome::Untested(Gap::PlantedBug),
                 format!("{} did not violate {}", bug.name, bug.property),
             ),
-            None => class.under_faults(&cell.classes(), verdict),
+            None => class.under_faults(&cell.classes_in(plan), verdict),
         };
-        let mut draft =
-            Self::new(run_number, cell, plan, Class { outcome: Tolerance::SEARCH.apply(class.outcome), ..class });
+        let mut draft = Self::new(run_number, cell, plan, class);
 
         let promised = verdict.properties.iter().filter(|property| is_promised(property));
         let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
@@ -121,16 +119,16 @@ impl Draft {
 
         // A run that proves nothing also stores why, as data.
         let reason = match outcome {
-            RunOutcome::NoVerdict(Doubt::Harness) | RunOutcome::Untested { gap: Gap::PlantedBug, .. } => None,
+            RunOutcome::NoVerdict(Doubt::Harness) | RunOutcome::Untested(Gap::PlantedBug) => None,
             RunOutcome::NoVerdict(doubt) => Some(MarkReason::of(doubt)),
-            RunOutcome::Untested { gap: Gap::Recording, .. } => Some(MarkReason::Recording),
-            RunOutcome::Untested { .. } => Some(MarkReason::Other),
+            RunOutcome::Untested(Gap::Recording) => Some(MarkReason::Recording),
+            RunOutcome::Untested(_) => Some(MarkReason::Other),
             RunOutcome::Ok | RunOutcome::Failed | RunOutcome::Expected => None,
         };
         if reason.is_some() {
             let details = line.details_mut();
             details.reason = reason;
-            details.caveats.untested_runs = u64::from(outcome.gap() == Some(Gap::Promises));
+            details.is_partly_tested = outcome.gap().is_some_and(|gap| gap != Gap::Recording && !gap.is_empty_run());
             details.reached.expected.extend(declared_by.map(|label| (label, 1)));
         }
 
@@ -138,15 +136,30 @@ impl Draft {
         RunLine { mark: if is_found { RunMark::Found } else { RunMark::of_outcome(&outcome) }, why, ..line }
     }
 
-    /// Adds what the run reached, and the caveats of reports: how much of the replicas was compared, whether lost data
-    /// was excused, and whether a property that was never exercised fails the campaign.
-    fn add_facts(&mut self, cell: &Cell, verdict: &Verdict, facts: &RunFacts) {
+    /// Adds what the run reached, and the caveats of reports: how much of the replicas was compared, and what the run has
+    /// left untested.
+    fn add_facts(&mut self, cell: &Cell, plan: &Plan, verdict: &Verdict, facts: &RunFacts) {
         let line = &mut self.line;
         line.details = Reached::of_run(facts).map(|reached| RunDetails { reached, ..RunDetails::default() });
         if let Some(copies) = line.details.as_mut().and_then(|details| details.reached.copies.as_mut()) {
             copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
         }
-        if excused_losses::of_run(verdict).is_some() {
+
+        let Evidence { promises, skipped, .. } = Evidence::of(verdict, &self.class.outcome, &cell.scope(plan.seed));
+        if self.class.outcome != RunOutcome::Failed && self.class.outcome.has_evidence() {
+            line.exercised.iter_mut().for_each(|(property, checks)| *checks = promises.checks(property));
+        }
+        if self.class.outcome != RunOutcome::Failed && cell.planted.is_none() {
+            for property in promises.missing() {
+                let cause = promises.cause(property).unwrap_or_default();
+                line.details_mut().reached.untested.insert(property.to_owned(), cause.to_owned());
+            }
+        }
+        if !skipped.is_empty() {
+            line.details_mut().reached.unavailable.extend(skipped);
+        }
+        if self.class.outcome == RunOutcome::Ok && promises.untested().iter().any(|name| promises.cause(name).is_some())
+        {
             // The field counts runs, and this is one.
             line.details_mut().reached.excused_losses = Some(1);
         }

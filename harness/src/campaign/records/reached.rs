@@ -1,7 +1,7 @@
 //! What the runs of a campaign reached: elections, restarts, actions and named events. A cell that is OK but reached
 //! none of them proves little about the code behind them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::RemoteCall;
@@ -30,7 +30,13 @@ pub(crate) struct Reached {
     /// Whether the campaign has `fail-unexercised`. It is in the journal so that `merge` knows it too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) fail_unexercised: bool,
-    /// The runs that passed only because dequeues without a reply excuse their missing elements.
+    /// The promises that some run has to test, and that these have not, each with the cause if one is known.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) untested: BTreeMap<String, String>,
+    /// Why faults that the system claims to survive were left out.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unavailable: BTreeSet<String>,
+    /// The runs that may have missed a loss, such as one that dequeues without a reply excuse.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) excused_losses: Option<u64>,
     /// The restarts of nodes.
@@ -147,6 +153,12 @@ impl Reached {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.exits = self.exits.into_iter().chain(other.exits).reduce(u64::saturating_add);
         self.fail_unexercised |= other.fail_unexercised;
+        for (promise, cause) in &other.untested {
+            let known = self.untested.entry(promise.clone()).or_default();
+            // The order of the runs must not matter.
+            *known = cause.max(known).clone();
+        }
+        self.unavailable.extend(other.unavailable.iter().cloned());
         if let Some(runs) = other.excused_losses {
             *self.excused_losses.get_or_insert(0) += runs;
         }

@@ -35,6 +35,7 @@ struct Key {
     names: [String; 4],
     mark: RunMark,
     reason: Option<MarkReason>,
+    is_partly_tested: bool,
     is_searched: bool,
     has_item: bool,
     /// Each cause of its failure, with its wording.
@@ -49,6 +50,7 @@ impl Key {
             names: [&run.scenario, &run.system, &run.under, &run.workload].map(String::clone),
             mark: run.mark,
             reason: run.reason(),
+            is_partly_tested: run.is_partly_tested(),
             is_searched: run.reached().is_some_and(|reached| reached.new_behaviours.is_some()),
             has_item: run.item().is_some(),
             causes: run.causes().iter().map(|cause| (Symptom::of_cause(cause), wording(&cause.sentence))).collect(),
@@ -67,7 +69,7 @@ impl RunLine {
     }
 
     /// Adds the counts and times of another run to this line.
-    fn add_counts(&mut self, other: &Self) {
+    pub(crate) fn add_counts(&mut self, other: &Self) {
         self.ops = self.ops.saturating_add(other.ops);
         self.again = self.again.saturating_add(other.again);
         self.took_ms = self.took_ms.saturating_add(other.took_ms);

@@ -3,6 +3,7 @@
 use super::line_state::MarkReason;
 use super::record::RunLine;
 use super::status::RunMark;
+use crate::runner::engine::evidence::Evidence;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::engine::undecided::NoVerdict;
 
@@ -61,7 +62,8 @@ impl RunLine {
             RunMark::Violation if self.is_expected() => RunOutcome::Expected,
             RunMark::Violation => RunOutcome::Failed,
             RunMark::Ok | RunMark::Found | RunMark::Missed => RunOutcome::Ok,
-            RunMark::HardlyTested => RunOutcome::untested(Gap::Everything),
+            RunMark::HardlyTested if self.is_partly_tested() => RunOutcome::Untested(Gap::Answers),
+            RunMark::HardlyTested => RunOutcome::Untested(Gap::Everything),
             // A batch of an exploration stands for many states, and none of them may lack a verdict.
             RunMark::NoVerdict if self.reached().is_some_and(|reached| reached.explored.is_some()) => {
                 RunOutcome::NoVerdict(Doubt::Unchecked)
@@ -69,6 +71,35 @@ impl RunLine {
             RunMark::NoVerdict => RunOutcome::NoVerdict(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),
             RunMark::DidNotRun => RunOutcome::NoVerdict(Doubt::Harness),
         }
+    }
+
+    pub(super) fn is_partly_tested(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.is_partly_tested)
+    }
+
+    /// What the runs of this line add to the evidence for their system. The cells account for their faults.
+    pub(crate) fn evidence(&self) -> Evidence {
+        let mut evidence = Evidence::default();
+        // A run with a planted bug is no test of the system.
+        if matches!(self.mark, RunMark::Found | RunMark::Missed) {
+            return evidence;
+        }
+
+        let counts = self.outcome().has_evidence();
+        for (property, checks) in &self.exercised {
+            evidence.promises.add_checks(property, if counts { *checks } else { 0 });
+        }
+        if let Some(reached) = self.reached() {
+            evidence.promises.demand_where(|_| reached.fail_unexercised);
+            for (property, cause) in &reached.untested {
+                evidence.promises.demand(property);
+                if !cause.is_empty() {
+                    evidence.promises.add_cause(property, cause);
+                }
+            }
+            evidence.skipped.extend(reached.unavailable.iter().cloned());
+        }
+        evidence
     }
 
     /// Whether a search made the run only to record steps or calls, and it had no violation.
@@ -83,8 +114,8 @@ impl RunMark {
         match outcome {
             RunOutcome::Ok => Self::Ok,
             RunOutcome::Failed | RunOutcome::Expected => Self::Violation,
-            RunOutcome::Untested { gap: Gap::PlantedBug, .. } => Self::Missed,
-            RunOutcome::Untested { .. } => Self::HardlyTested,
+            RunOutcome::Untested(Gap::PlantedBug) => Self::Missed,
+            RunOutcome::Untested(_) => Self::HardlyTested,
             RunOutcome::NoVerdict(Doubt::Harness) => Self::DidNotRun,
             RunOutcome::NoVerdict(_) => Self::NoVerdict,
         }

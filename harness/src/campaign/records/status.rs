@@ -45,7 +45,8 @@ impl RunMark {
     pub(crate) fn label(self) -> &'static str {
         match self {
             RunMark::Ok => "OK",
-            RunMark::NoVerdict => "no verdict",
+            RunMark::HardlyTested => "untested",
+            RunMark::NoVerdict => "inconclusive",
             mark => mark.name(),
         }
     }
@@ -54,7 +55,7 @@ impl RunMark {
     pub(crate) fn sign(self) -> &'static str {
         match self {
             RunMark::Ok | RunMark::Found => "ok",
-            mark => mark.name(),
+            mark => mark.label(),
         }
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod rerun;
 pub(crate) mod retry_policy;
 pub(crate) mod retry_runner;
 pub(crate) mod saved_settings;
+mod send_rate;
 pub(crate) mod situations;
 pub(crate) mod state;
 pub(super) mod try_result;

@@ -102,8 +102,6 @@ struct SavedPlan {
     clean: u32,
     /// Those that passed without testing anything.
     untested: u32,
-    /// Those that passed with the property not proven.
-    with_caveat: u32,
     /// Those in which the fault missed its step.
     step_gone: u32,
     /// Those that gave no verdict on this failure.
@@ -284,10 +282,12 @@ impl RetryPolicy {
         }
 
         // A clean pass must test as much as the failed run did. Each fault must take effect, unless it had none then
-        // either, and the kinds of background requests that succeeded then must still succeed.
+        // either. The kinds of background requests that succeeded then must still succeed, and the senders must keep up
+        // their rate.
         let needed = CleanTryCondition::AsBefore {
             ineffective_faults: self.earlier_state.ineffective_faults.get(&plan.seed).cloned().unwrap_or_default(),
             background: self.earlier_state.background.get(&plan.seed).cloned().unwrap_or_default(),
+            sends_per_hour: self.earlier_state.sends_per_hour.get(&plan.seed).copied(),
         };
         let mut neighbours = Vec::new();
         if !self.has_neighbours() {
@@ -301,7 +301,6 @@ impl RetryPolicy {
             running: 0,
             clean: 0,
             untested: 0,
-            with_caveat: 0,
             step_gone: 0,
             no_verdict: 0,
             why_unproven: String::new(),
@@ -462,12 +461,12 @@ impl RetryPolicy {
 
 impl SavedPlan {
     fn begun(&self) -> u32 {
-        self.running + self.clean + self.untested + self.with_caveat + self.step_gone + self.no_verdict
+        self.running + self.clean + self.untested + self.step_gone + self.no_verdict
     }
 
     /// The tries that count as passes, provided that the substitutes are clean.
     fn passes(&self) -> u32 {
-        self.clean + self.untested + self.with_caveat + if self.other_steps.is_some() { self.step_gone } else { 0 }
+        self.clean + self.untested + if self.other_steps.is_some() { self.step_gone } else { 0 }
     }
 
     /// Counts a new try of this plan as running, and returns it.

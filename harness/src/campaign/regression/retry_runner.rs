@@ -224,11 +224,10 @@ fn in_words(policy: &RetryPolicy, purpose: &Purpose, try_result: &TryResult) -> 
     let result = match try_result {
         TryResult::Returned(_) => "failed",
         TryResult::Hidden(_) => "failed in another way",
-        TryResult::Clean { caveat: None, .. } => "held",
-        TryResult::Clean { .. } => "not proven",
-        TryResult::Untested(_) => "hardly tested",
+        TryResult::Clean { .. } => "held",
+        TryResult::Untested(_) => "untested",
         TryResult::StepGone { why, .. } => why,
-        TryResult::NoVerdict(_) => "could not be checked",
+        TryResult::NoVerdict(_) => "inconclusive",
     };
     harmless(&format!("{}: {what}: {result}", policy.regression.name()))
 }

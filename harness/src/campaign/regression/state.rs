@@ -13,6 +13,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::plan::Plan;
 
+use super::send_rate::sends_per_hour;
 use super::situations::folder;
 use crate::host::files::{RECORD_MAX, read_text, replace};
 use crate::host::terminal::note;
@@ -47,6 +48,9 @@ pub(crate) struct RegressionState {
     /// By the seed of a plan: how often each kind of background requests succeeded when it failed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub background: BTreeMap<u64, BTreeMap<String, u64>>,
+    /// By the seed of a plan: the rate at which the system's own programs sent messages when it failed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sends_per_hour: BTreeMap<u64, u64>,
     /// The signature of a failed test or assertion. Earlier releases would refuse a regression file with this key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
@@ -68,6 +72,7 @@ impl RegressionState {
         Self {
             ineffective_faults: self.ineffective_faults.clone(),
             background: self.background.clone(),
+            sends_per_hour: self.sends_per_hour.clone(),
             signature: self.signature.clone(),
             ..Self::default()
         }
@@ -80,12 +85,15 @@ impl RegressionState {
         }
     }
 
-    /// Records which faults had no effect in the failed run of a plan, and which background requests succeeded.
+    /// Records which faults had no effect in the failed run of a plan, and what its load was.
     pub(crate) fn learn_from_run(&mut self, plan: &Plan, run: &Path) {
         // `reached` is the run's coverage.
         let reached = RunFile::read(run).run.and_then(|facts| facts.reached);
         if let Some(reached) = reached.filter(|reached| !reached.background.is_empty()) {
             self.background.insert(plan.seed, reached.background);
+        }
+        if let Ok(rate @ 1..) = sends_per_hour(plan, run) {
+            self.sends_per_hour.insert(plan.seed, rate);
         }
         let Ok(effects) = Effects::read(run) else { return };
         let ineffective = BTreeSet::from_iter(effects.missed(plan).iter().map(|fault| fault.id));

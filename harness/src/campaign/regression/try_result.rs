@@ -12,6 +12,7 @@ use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::draw::items::Step;
 use temblor_workloads::plan::{Anchor, Ask, Fault, Kind, Plan, Seen, When};
 
+use super::send_rate::sends_per_hour;
 use crate::campaign::records::identity::Symptom;
 use crate::config::options::Executor;
 use crate::run::coverage::behaviours::Observed;
@@ -19,7 +20,6 @@ use crate::runner::engine::cause::{Cause, causes, without_suite};
 use crate::runner::engine::effects::{Effects, miss_in_words};
 use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
-use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::{SERVICE_PROPERTIES, describes, sort};
 use crate::runner::sources::feedback::observed_in;
@@ -34,6 +34,8 @@ const SHAPE_MAX: usize = 200;
 /// Among more than `FEW_KINDS` of background requests, one with under `SUCCESSES_MIN` successes may fail by chance.
 const FEW_KINDS: usize = 3;
 const SUCCESSES_MIN: u64 = 3;
+/// The senders of a clean try are at most this many times slower than those of the failed run.
+const SLOWDOWN_MAX: u64 = 2;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
@@ -47,8 +49,6 @@ pub(in crate::campaign) enum TryResult {
         unrelated: Option<Cause>,
         /// The plan's faults on remote calls, moved to similar calls, if the run has recorded those.
         similar: Vec<Fault>,
-        /// Why the property is not proven, if it isn't. Such a run may show the failure, but never that it is fixed.
-        caveat: Option<String>,
     },
     /// The run passed, but could not have shown the failure, for this reason.
     Untested(String),
@@ -77,6 +77,8 @@ pub(in crate::campaign) enum CleanTryCondition {
         ineffective_faults: BTreeSet<u32>,
         /// How often each kind of background requests succeeded.
         background: BTreeMap<String, u64>,
+        /// The rate at which the system's own programs sent messages, if they did, and if it was saved.
+        sends_per_hour: Option<u64>,
     },
     /// For a random plan, some of whose faults always miss.
     AnyFault,
@@ -138,9 +140,7 @@ impl TryJudge<'_> {
         let Some(other) = causes(&unexpected, record).into_iter().next() else { return result_if_absent };
         let may_be_hidden = unexpected.iter().any(|(judged, _)| self.may_be_hidden_by(&judged.property));
         match result_if_absent {
-            TryResult::Clean { similar, caveat, .. } if !may_be_hidden => {
-                TryResult::Clean { unrelated: Some(other), similar, caveat }
-            }
+            TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { unrelated: Some(other), similar },
             _ => TryResult::Hidden(other),
         }
     }
@@ -170,7 +170,7 @@ impl TryJudge<'_> {
         // The run needs a verdict. In virtual time, one on this property is enough, because a small plan leaves the
         // same other properties unknown in every run. Whether the run has exercised the failure's own property is
         // checked below.
-        let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.verdict, run.exit()));
+        let outcome = RunOutcome::with_exit(&run.record.verdict, run.exit());
         let is_virtual = self.settings.executor != Executor::Processes;
         let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
         if run.is_aborted || matches!(outcome, RunOutcome::NoVerdict(_)) && !is_excused {
@@ -188,13 +188,16 @@ impl TryJudge<'_> {
             _ => {}
         }
 
-        // The system's tests or its background requests may have changed, so that they can't show the failure.
+        // The system's tests, background requests or senders may have changed, so that they can't show the failure.
         if outcome != RunOutcome::Failed
             && let Some(why) = self.changed_test(run)
         {
             return Ok(TryResult::NoVerdict(why));
         }
         if let Some(why) = self.failing_background(run) {
+            return Ok(TryResult::NoVerdict(why));
+        }
+        if let Some(why) = self.lighter_load(run)? {
             return Ok(TryResult::NoVerdict(why));
         }
 
@@ -208,7 +211,7 @@ impl TryJudge<'_> {
         let untested = why_not_served(run, &outcome)
             .or_else(|| missed.first().map(|fault| miss_in_words(fault)))
             .or_else(|| self.why_unexercised(judged, run));
-        Ok(untested.map_or_else(|| self.clean(judged, run), TryResult::Untested))
+        Ok(untested.map_or_else(|| self.clean(run), TryResult::Untested))
     }
 
     /// Why the test that failed can't show the failure any more. No other plan could make up for that.
@@ -252,8 +255,21 @@ impl TryJudge<'_> {
         Some(format!("the background request `{kind}` no longer succeeds"))
     }
 
+    /// Compares the load with that of the failed run, if it is much lighter now.
+    fn lighter_load(&self, run: &ExecutedRun) -> Result<Option<String>> {
+        let CleanTryCondition::AsBefore { sends_per_hour: Some(before), .. } = *self.needed else { return Ok(None) };
+        let now = sends_per_hour(self.plan, run.record.path())?;
+        if now.saturating_mul(SLOWDOWN_MAX) >= before {
+            return Ok(None);
+        }
+        let [before, now] = [before, now].map(|rate| rate as f64 / 3_600.0);
+        Ok(Some(format!(
+            "its load is too light: the senders tried {before:.2} messages a second when it failed, and {now:.2} now"
+        )))
+    }
+
     /// The result of a clean try. If remote calls were recorded, it names further calls to aim the faults at.
-    fn clean(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> TryResult {
+    fn clean(&self, run: &ExecutedRun) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
             let observed = observed_in(run, &self.plan.nodes);
@@ -261,8 +277,7 @@ impl TryJudge<'_> {
                 similar.extend(fault.at_similar_calls(&steps(self.plan, fault, &observed)));
             }
         }
-        let caveat = judged.unproven().map(|why| format!("{} is not proven: {why}", judged.property));
-        TryResult::Clean { unrelated: None, similar, caveat }
+        TryResult::Clean { unrelated: None, similar }
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
@@ -295,12 +310,10 @@ impl TryJudge<'_> {
                 let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
                 return (!is_checked).then(|| format!("the assertion \"{shape}\" was never evaluated"));
             }
-            // Here the checker's reason says that elements are missing, but that dequeues without a reply excuse them.
-            "acknowledged-survives" if self.plan.workload == "queue" && judged.reason.is_some() => {
-                return judged.reason.clone();
-            }
             // Every restart exercises this property, but `exercised` only counts requests.
             "recovers" => true,
+            // The checker knows why the run shows nothing, such as dequeues without a reply.
+            _ if judged.exercised == 0 && judged.reason.is_some() => return judged.reason.clone(),
             // The checkers of broadcasts count only the deliveries that a fault disturbed.
             _ => judged.exercised > 0 || self.plan.faults.is_empty() && run.record.verdict().counts.deliveries > 0,
         };

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use temblor_checkers::tested::Tested;
+
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::counts;
 use crate::campaign::records::details::Caveats;
@@ -12,8 +14,6 @@ use crate::campaign::records::reached::{Reached, UNEVALUATED, Unreached, expecte
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::host::text::counted;
-use crate::report::excused_losses;
-use crate::report::unexercised::Promises;
 use crate::runner::engine::undecided::NoVerdictRuns;
 use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
@@ -116,29 +116,26 @@ pub(super) fn unevaluated(cells: &[CellSummary]) -> impl Iterator<Item = String>
 }
 
 /// How often each promise was exercised, for each system with an OK run. The others have worse problems to report.
-pub(super) fn promises(cells: &[CellSummary]) -> BTreeMap<&str, Promises> {
+pub(super) fn promises(cells: &[CellSummary]) -> BTreeMap<&str, Tested> {
     let held = cells.iter().filter(|cell| cell.runs.contains_key(RunMark::Ok.name()));
-    let mut systems = BTreeMap::from_iter(held.map(|cell| (cell.system.as_str(), Promises::default())));
+    let mut systems = BTreeMap::from_iter(held.map(|cell| (cell.system.as_str(), Tested::default())));
     for cell in cells {
         let Some(promises) = systems.get_mut(cell.system.as_str()) else { continue };
-        cell.exercised.iter().for_each(|(property, checks)| promises.add(property, *checks));
+        cell.exercised.iter().for_each(|(property, checks)| promises.add_checks(property, *checks));
     }
     systems
 }
 
-/// A line for each system with promises that no run exercised.
-pub(super) fn unexercised(cells: &[CellSummary]) -> impl Iterator<Item = String> {
-    promises(cells).into_iter().filter_map(|(system, promises)| Some(format!("{} in {system}", promises.in_words()?)))
-}
-
-/// The lines that qualify a campaign's result: its expected failures, and the promises that it did not test or prove.
+/// The lines that qualify a campaign's result: its expected failures, and the promises that it did not test.
 pub(super) fn caveats(summary: &Summary) -> Vec<String> {
-    expected_in(summary).into_iter().chain(unexercised(&summary.matrix)).chain(unproven_queues(summary)).collect()
-}
-
-/// A line about the runs whose missing elements only dequeues without a reply excuse.
-pub(super) fn unproven_queues(summary: &Summary) -> Option<String> {
-    excused_losses::of_runs(summary.matrix.iter().filter_map(|cell| cell.reached()?.excused_losses).sum())
+    let mut lines = expected_in(summary);
+    for (system, promises) in promises(&summary.matrix) {
+        let untested = promises.untested();
+        if !untested.is_empty() {
+            lines.push(format!("untested in {system}: {}", untested.join(", ")));
+        }
+    }
+    lines
 }
 
 /// What these runs never reached.

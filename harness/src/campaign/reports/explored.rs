@@ -195,7 +195,7 @@ fn lines(explored: &ExplorationCounts) -> Vec<String> {
             explored.unconfirmed,
             "a simulated kill failed only because it drops memory-mapped pages; real kills there passed",
         ),
-        (explored.undecided, "a state could not be checked"),
+        (explored.undecided, "a state was inconclusive"),
     ];
     let failures = explored.failures.iter().map(|(cause, count)| (*count, cause.as_str()));
     for (count, what) in caveats.into_iter().filter(|(count, _)| *count > 0).chain(failures) {

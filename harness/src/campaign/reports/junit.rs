@@ -111,12 +111,9 @@ fn cases_of_campaign(summary: &Summary, folder: &Path) -> Vec<Case> {
         add(format!("earlier failure {}", regression.name), problem);
     }
     for (system, promises) in coverage::promises(&summary.matrix) {
-        for property in promises.unexercised() {
-            add(format!("{property} in {system}"), Some((Problem::Skipped, format!("no run exercised {property}"))));
+        for property in promises.untested() {
+            add(format!("{property} in {system}"), Some((Problem::Skipped, format!("{property} is untested"))));
         }
-    }
-    if let Some(caveat) = coverage::unproven_queues(summary) {
-        add("losses of queues".to_owned(), Some((Problem::Skipped, caveat)));
     }
 
     let overall = match summary.outcome.as_str() {

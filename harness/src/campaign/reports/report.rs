@@ -15,7 +15,7 @@ pub(crate) use self::markdown::{earlier, failures, plain};
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
-use super::summary::{CellSummary, Summary};
+use super::summary::Summary;
 use crate::campaign::pool::disk_quota;
 use crate::campaign::records::entries::Entries;
 use crate::campaign::records::failure_summary::FailureSummary;
@@ -28,6 +28,7 @@ use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::reports::summary::UNSTARTED;
 use crate::campaign::search::report::SearchReport;
+use crate::host::exit::Exit;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, verdict_first, wrap};
 use crate::report::violations;
 use crate::runner::sources::explore::{CRASH_REPORT, DATA};
@@ -198,7 +199,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         if reason.is_some_and(MarkReason::is_failed_start) {
             text += &violations::notes_of(&run);
         }
-        let _ = writeln!(text, "to see why a run has no verdict:\n  temblor check {}", quoted_path(&run));
+        let _ = writeln!(text, "to see why a run is inconclusive:\n  temblor check {}", quoted_path(&run));
     }
     text
 }
@@ -209,16 +210,7 @@ fn retry_never_started(entries: &Entries, regression: &str) -> bool {
 
 /// The verdict in capitals, followed by the failures or else by what was tested.
 fn verdict(summary: &Summary) -> String {
-    let word = match summary.outcome.as_str() {
-        "clean" => "OK",
-        "violation" => "VIOLATION",
-        "nothing" if summary.finished == 0 => "NOTHING RAN",
-        // Some cells are OK, while others tested nothing.
-        "nothing" if summary.matrix.iter().any(CellSummary::is_green) => "NOTHING TO JUDGE in part of the campaign",
-        "nothing" => "NOTHING TO JUDGE",
-        "failed" => "FAILED",
-        _ => "INCONCLUSIVE",
-    };
+    let word = Exit::of_code(summary.exit).word();
     let earlier = earlier::counts(&summary.regressions, &summary.failures);
     let reasons = summary.reasons.join("; ");
 

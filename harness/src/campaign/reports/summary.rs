@@ -40,8 +40,6 @@ const EXPECTED: &str = "expected";
 const RECORDED: &str = "recording only";
 /// The result of a run whose system never started.
 pub(super) const UNSTARTED: &str = "failed to start";
-/// The word for runs that are "OK, but untested".
-const UNTESTED: &str = "untested";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -156,7 +154,6 @@ impl CellSummary {
             return if recordings > 0 { RECORDED } else { "no run" }.to_owned();
         }
 
-        let word = if self.is_untested() { UNTESTED } else { word };
         let matching = match self.mark {
             // The runs of a hardly tested cell may be listed under other results, such as a failed start.
             RunMark::HardlyTested => all,
@@ -180,17 +177,7 @@ impl CellSummary {
 
     /// The number of its runs with each result, in words.
     pub(super) fn results(&self) -> Vec<String> {
-        results(&self.runs, self.untested_runs())
-    }
-
-    fn untested_runs(&self) -> u64 {
-        self.details.as_ref().map_or(0, |details| details.caveats.untested_runs)
-    }
-
-    /// Whether it proves nothing because all its runs are untested.
-    fn is_untested(&self) -> bool {
-        let untested = self.untested_runs();
-        self.mark == RunMark::HardlyTested && untested > 0 && untested == self.count(RunMark::HardlyTested.name())
+        results(&self.runs)
     }
 
     /// Why the cell proves nothing, if that has a reason of its own.
@@ -264,9 +251,19 @@ impl Summary {
 
         // `decide` (in `verdict.rs`) also fills in `reasons`.
         let exit = summary.decide(&all, &Schedule { outline, finished: &entries.counts().finished, shards });
-        summary.exit = exit.code();
-        summary.outcome = word(exit).to_owned();
+        summary.set_exit(exit);
         summary
+    }
+
+    /// Records that an error has ended the runs early. A violation ranks above that, so errors never hide one.
+    pub(crate) fn add_error(&mut self) {
+        self.reasons.push("an error ended the campaign early".to_owned());
+        self.set_exit(Exit::of_code(self.exit).worst(Exit::Failed));
+    }
+
+    fn set_exit(&mut self, exit: Exit) {
+        self.exit = exit.code();
+        self.outcome = word(exit).to_owned();
     }
 
     /// Lists a run in its cell if it has no verdict. If the matrix lacks that cell, the run goes to another workload of
@@ -309,7 +306,7 @@ impl Summary {
 
     /// The number of runs with each result, in words.
     pub(super) fn results(&self) -> Vec<String> {
-        results(&self.runs, self.matrix.iter().map(CellSummary::untested_runs).fold(0, u64::saturating_add))
+        results(&self.runs)
     }
 
     /// The result of a cell, for a table. Nothing is `ok` in a campaign that has no verdict.
@@ -324,15 +321,8 @@ impl Summary {
     }
 }
 
-/// Counts by result in words. In `counts`, the `untested` runs are among the hardly tested ones, where scripts expect
-/// them. Here they are listed separately.
-fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
-    let mut counts = counts.clone();
-    if let Some(hardly_tested) = counts.get_mut(RunMark::HardlyTested.name()) {
-        let untested = untested.min(*hardly_tested);
-        *hardly_tested -= untested;
-        counts.insert(UNTESTED.to_owned(), untested);
-    }
+/// Counts by result in words.
+fn results(counts: &BTreeMap<String, u64>) -> Vec<String> {
     let mut results = Vec::from_iter(counts.iter().filter(|(_, count)| **count > 0));
     results.sort_by_key(|(result, _)| *result != RunMark::Ok.name());
     results.into_iter().map(|(result, count)| format!("{count} {}", result_in_words(result))).collect()
@@ -344,7 +334,8 @@ fn result_in_words(result: &str) -> &str {
         EXPECTED => "with an expected failure",
         RECORDED => "recorded without faults",
         _ if result == RunMark::Ok.name() => RunMark::Ok.label(),
-        _ if result == RunMark::NoVerdict.name() => "without a verdict",
+        _ if result == RunMark::NoVerdict.name() => RunMark::NoVerdict.label(),
+        _ if result == RunMark::HardlyTested.name() => RunMark::HardlyTested.label(),
         _ if result == RunMark::Found.name() => "found the planted bug",
         _ if result == RunMark::Missed.name() => "missed the planted bug",
         _ => result,

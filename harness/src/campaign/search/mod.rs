@@ -36,6 +36,7 @@ use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::config::options::Executor;
+use crate::runner::sources::feedback::GeneratedPlan;
 use crate::runner::sources::screening::Screener;
 
 use crate::campaign::settings::shard::Shard;
@@ -173,6 +174,16 @@ impl Searcher {
             }
         }
         Ok(None)
+    }
+
+    /// Makes a plan from elsewhere the search's next one.
+    pub(super) fn adopt(&self, request: &PlanRequest<'_>, plan: Plan) -> PlannedRun {
+        let State { knowledge, sources, .. } = &mut *self.state();
+        let generated = GeneratedPlan::new(source::with_cell_settings(request.cell, plan), Vec::new());
+        let planned = PlannedRun::new(generated, Duration::ZERO);
+        let sources = sources.get_mut(&request.cell_index).expect("the combination is searched");
+        sources.iter_mut().for_each(|source| source.begin(knowledge, &planned));
+        planned
     }
 
     /// Records the end of a run, and adds to its line what was new in it and which named faults had an effect.

@@ -19,9 +19,11 @@ use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::config::search::{ExploreTable, Search};
 use crate::host::text::counted;
+use crate::runner::engine::scope::Scope;
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::replay::PastRun;
+use crate::runner::sources::further::Further;
 use crate::runner::sources::generator::draw_for;
 use crate::systems::System;
 use crate::systems::launch::Launch;
@@ -71,7 +73,7 @@ pub struct Cell {
     pub(crate) search: Option<Search>,
     /// The settings with which the campaign explores the states that a crash can leave on disk.
     pub(crate) explore: Option<ExploreTable>,
-    /// Whether the campaign is inconclusive if none of its runs exercises one of the promises.
+    /// Whether the campaign is inconclusive unless it tests every promise, whatever its faults.
     pub fails_unexercised: bool,
 }
 
@@ -176,6 +178,23 @@ impl Cell {
         Ok(plan)
     }
 
+    /// A plan for the promises that the cell's runs have left untested.
+    pub(crate) fn further_plan(&self, further: &Further<'_>) -> Result<Plan> {
+        further.draw(self.executor, &self.system, self.nodes_of(further.seed), &self.plan_options(0)?, |plan| {
+            plan.topology = self.topology;
+            plan.limit_clients(self.clients_max);
+        })
+    }
+
+    /// The promises that the faults of the run with this seed could test.
+    pub(crate) fn scope(&self, seed: u64) -> Scope {
+        if self.planted.is_some() || self.explore.is_some() {
+            return Scope::default();
+        }
+        let options = Wishes { nemesis: self.faults.clone(), ..self.wishes.clone() };
+        Scope::of_drawn_plans(&self.system, self.nodes_of(seed), &options)
+    }
+
     /// The options for drawing the plan of this round.
     pub(crate) fn plan_options(&self, round: u64) -> Result<Wishes> {
         let workload = self.workload(round).to_owned();
@@ -249,6 +268,17 @@ impl Cell {
     /// The cell's row in the matrix of results: the system, with the name of the scenario.
     pub fn row(&self) -> String {
         in_scenario(&self.scenario, &self.system_label())
+    }
+
+    /// Those of the [classes](Self::classes) that a plan was drawn for. A further plan requests only one.
+    pub(crate) fn classes_in(&self, plan: &Plan) -> Vec<&'static str> {
+        let mut classes = self.classes();
+        if let [only] = &plan.requested[..]
+            && plan.faults.len() == 1
+        {
+            classes.retain(|class| self.fault_class(only) == Some(class));
+        }
+        classes
     }
 
     /// The fault classes that must have an effect for a run to count. A search needs them only in some of its runs.

@@ -110,6 +110,7 @@ fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<
 pub(crate) fn options(cell: &Cell) -> Options {
     Options {
         require: cell.search.as_ref().and_then(|search| search.table.require.clone()),
+        implied: Vec::new(),
         fifo_gaps: cell.search.as_ref().and_then(|search| search.table.fifo_gaps),
         ..Options::default()
     }

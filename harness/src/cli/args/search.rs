@@ -8,8 +8,8 @@ use clap::Args;
 use crate::config::durations::parse_some_us;
 
 pub(super) const FAIL_UNEXERCISED: &str =
-    "Exit with 3 if there is any promised property that no run could have violated";
-pub(super) const FAIL_UNTESTED: &str = "Exit with 4 if nothing could have violated the required properties";
+    "Demand that every promise is tested, even those that the chosen faults can't reach";
+pub(super) const FAIL_UNTESTED: &str = "Exit with 4 if no promise was tested, even with a given plan or without faults";
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(about = None, long_about = None)]

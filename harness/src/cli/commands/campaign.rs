@@ -120,13 +120,14 @@ pub(crate) fn run_campaign(
         announce(&context);
         mark_as_running(&context, args);
     })?;
-    if let Some(error) = &run_error {
-        complain(error);
-    }
 
     // The finished runs are reported even after an error.
     let mut summary = Summary::new(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);
+    if let Some(error) = &run_error {
+        complain(error);
+        summary.add_error();
+    }
     let publish_error = publish(&summary, folder, args.json, Detail::of(args.verbose));
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let folder = report::regressions_option(folder.path());
@@ -140,9 +141,8 @@ pub(crate) fn run_campaign(
         complain(error);
     }
 
-    // A violation ranks above `Failed`, so errors never hide one.
     let exit = Exit::of_code(summary.exit);
-    Ok(if run_error.is_some() || output_error.is_some() { exit.worst(Exit::Failed) } else { exit })
+    Ok(if output_error.is_some() { exit.worst(Exit::Failed) } else { exit })
 }
 
 /// Removes an earlier result and points the link `latest` here, so that `explain` finds the campaign and sees that it

@@ -1,18 +1,24 @@
 //! `temblor check`: judges existing histories.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 
-use super::{answer, answer_json, complain};
+use super::{answer, answer_json, complain, note};
 use crate::cli::args::CheckArgs;
 use crate::host::exit::{Exit, UsageError};
+use crate::host::text::wrap;
 use crate::report::roster;
-use crate::report::unexercised::Promises;
 use crate::report::{messages, reading, summary};
+use crate::runner::engine::evidence::Evidence;
+use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::scope::Scope;
+use crate::runner::engine::tally::Tally;
 use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
-/// Judges each path, and returns the worst exit code. An invalid history does not keep the others from being judged.
+/// Judges each path, and adds up the histories of each system. An invalid history does not keep the others from being judged.
 pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let foreign = &args.foreign;
@@ -32,8 +38,10 @@ pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
         || foreign.initial.is_some()
         || options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM);
 
-    let mut promises = Promises::default();
+    let scope = Scope::default().with_all(args.fail_unexercised);
+    let mut by_system: BTreeMap<String, Tally> = BTreeMap::new();
     let mut exit = Exit::Clean;
+    let mut worst_shown = Exit::Clean;
     for paths in &inputs {
         let opened = foreign.open(paths, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));
         let judged = opened.and_then(|history| Ok((history.judge(&options)?, history)));
@@ -48,11 +56,15 @@ pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
             }
         };
 
-        if args.fail_untested {
-            summary::fail_if_untested(&mut verdict);
+        // A history that names no system is evidence only for itself.
+        let system = if verdict.system.is_empty() { paths[0].display().to_string() } else { verdict.system.clone() };
+        let tally = by_system.entry(system).or_insert_with(|| Tally::new(args.fail_untested));
+        let outcome = RunOutcome::of(&verdict);
+        tally.add(&outcome, &Evidence::of(&verdict, &outcome, &scope));
+        if inputs.len() == 1 {
+            tally.restate(&mut verdict);
         }
-        exit = exit.worst(Exit::from(&verdict));
-        promises.add_run(&verdict);
+        worst_shown = worst_shown.worst(Exit::from(&verdict));
         if args.judge.json {
             answer_json(&reading::json(&history, &verdict)?)?;
         } else {
@@ -72,5 +84,14 @@ pub(super) fn check(args: &CheckArgs) -> Result<Exit> {
             answer(&(title + &summary::in_full(&named_verdict, &setup, None)))?;
         }
     }
-    Ok(if args.fail_unexercised { promises.require(exit) } else { exit })
+
+    // Together, the histories may show more than each by itself, or fall short of what the flags demand.
+    let worst = by_system
+        .values()
+        .reduce(|worst, tally| if worst.exit().worst(tally.exit()) == worst.exit() { worst } else { tally });
+    if let Some(tally) = worst.filter(|tally| tally.exit() != worst_shown) {
+        let text = wrap(&tally.closing("all histories together"), 0);
+        if args.judge.json { note(&text) } else { answer(&format!("\n{text}\n"))? }
+    }
+    Ok(worst.map_or(exit, |tally| exit.worst(tally.exit())))
 }

@@ -267,7 +267,7 @@ fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<(
     }
     // Without a violation, the caveat has said so.
     if returns.without_verdict > 0 && exit == Exit::Violation {
-        output.text(&format!("{} of {runs} had no verdict\n", returns.without_verdict))?;
+        output.text(&format!("{} of {runs} were inconclusive\n", returns.without_verdict))?;
     }
     if other.count > 0 && failure.is_some() {
         output.text(&format!("another property was violated first in {} of {runs}\n", other.count))?;
@@ -291,7 +291,7 @@ fn result_in_words(verdict: &Verdict, exit: Exit) -> String {
 
 /// Keeps a count without violations from reading like a pass.
 fn caveat(exit: Exit) -> &'static str {
-    if matches!(exit, Exit::Clean | Exit::Violation) { "" } else { ", but not every run could be checked" }
+    if matches!(exit, Exit::Clean | Exit::Violation) { "" } else { ", but some runs were inconclusive" }
 }
 
 /// Saves in the run's folder how often the violation has returned, if the replays used the run's own programs.

@@ -5,6 +5,7 @@ pub(super) mod explore;
 mod output;
 mod search;
 mod series;
+mod totals;
 pub(super) mod up;
 
 use anyhow::{Context, Result, anyhow};
@@ -22,6 +23,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::terminal::show_run_events;
 use crate::host::text::counted;
 use crate::report::summary;
+use crate::runner::engine::scope::Scope;
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::{ExecutedRun, block_on, die_of_panics, open};
 use crate::runner::expected::sort;
@@ -117,7 +119,7 @@ pub(super) fn with_levels(args: &RunArgs, system: &System) -> Result<RunArgs> {
         return Err(usage("--consistency-models is only for txn-list-append and txn-rw-register".to_owned()));
     }
     let other_promises = system.unconditional_promises().filter(|name| !is_level(name)).chain(["survives"]);
-    let required = args.judge.require.get_or_insert_with(|| other_promises.map(str::to_owned).collect());
+    let required = args.judge.require_by_default(other_promises.map(str::to_owned));
     required.extend(args.wishes.transactions.levels()?.into_iter().map(str::to_owned));
     required.sort_unstable();
     required.dedup();
@@ -147,6 +149,19 @@ impl<'a> Plans<'a> {
             return Err(usage(format!("seed {first} is too large for {}", counted(args.runs, "run", "runs"))));
         }
         Ok(Plans::Seeds { args, first })
+    }
+
+    /// The promises that runs of these plans have to test.
+    fn scope(&self, system: &System) -> Scope {
+        let Plans::Seeds { args, .. } = self else { return Scope::default() };
+        let (nodes, options) = generator::nodes_and_options(system, &args.wishes);
+        Scope::of_drawn_plans(system, nodes, &options)
+    }
+
+    /// The seed to which further plans belong: the last one. `None` if the user has chosen the plan.
+    fn last_seed(&self) -> Option<u64> {
+        let Plans::Seeds { args, first } = self else { return None };
+        Some(first + args.runs - 1)
     }
 
     fn plan(&self, system: &System, run_number: u64) -> Result<Plan> {

@@ -174,7 +174,7 @@ fn as_maelstrom(run: &mut RunArgs) -> Result<()> {
     let models = &run.wishes.transactions.consistency_models;
     let promises = workload.properties.iter().copied().filter(|name| *name != MODEL || models.is_empty());
     let promises = promises.chain(["survives"]).map(str::to_owned);
-    run.judge.require.get_or_insert_with(|| promises.collect());
+    run.judge.require_by_default(promises);
 
     let wishes = &mut run.wishes;
     if wishes.names.is_empty() {

@@ -19,7 +19,7 @@ impl ProcessExecutor<'_> {
     /// because it times faults by bursts of packets.
     pub(super) fn read_traffic(&mut self) {
         let Network::Packets(network) = &self.network else { return };
-        if !self.conductor.run().tracks_test_traffic()
+        if !self.conductor.run().watches_test_traffic()
             && !self.conductor.tracks_bursts()
             && self.real_with_suite().is_none()
         {
@@ -43,7 +43,7 @@ impl ProcessExecutor<'_> {
 
     /// Reports whether a running server has a Unix socket that is meant for clients on other nodes.
     pub(super) fn detect_shared_socket(&mut self) {
-        let tests_run_during_faults = self.conductor.run().tracks_test_traffic();
+        let tests_run_during_faults = self.conductor.run().watches_test_traffic();
         if !tests_run_during_faults {
             return;
         }

@@ -19,6 +19,7 @@ use std::io;
 
 use serde_json::json;
 use temblor_checkers::applied::INSTALLED;
+use temblor_checkers::logs::Flushing;
 
 use super::ProcessExecutor;
 use super::demand::Probes;
@@ -368,9 +369,18 @@ impl ProcessExecutor<'_> {
 
             let each =
                 daemons.iter().map(|daemon| self.log_collector.flushes_of(daemon).flushing(daemon.process.flushed));
-            if let Some(flushing) = each.max() {
-                events.set_flushing(node, flushing);
-            }
+            let Some(flushing) = each.max() else { continue };
+            events.set_flushing(node, flushing);
+
+            // A delay holds for the node only if each of its daemons has a bound.
+            let delays_us = daemons.iter().map(|daemon| {
+                let flushes = self.log_collector.flushes_of(daemon);
+                let is_prompt = flushes.flushing(daemon.process.flushed) == Flushing::Declared;
+                if is_prompt { Some(0) } else { flushes.delay_us(daemon.process.flushed) }
+            });
+            let delay_us = delays_us.collect::<Option<Vec<u64>>>().and_then(|all| all.into_iter().max());
+            let acknowledges_first = daemons.iter().filter_map(|daemon| daemon.process.acknowledges_first).max();
+            events.set_excuses(node, delay_us.filter(|us| *us > 0), acknowledges_first);
         }
     }
 

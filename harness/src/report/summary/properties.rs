@@ -29,7 +29,7 @@ pub(super) fn promised(verdict: &Verdict) -> String {
     }
 
     let mut held = Vec::new();
-    let mut unexercised = Vec::new();
+    let mut untested = Vec::new();
     for property in unbroken_promises(verdict) {
         let has_remark = property.judgement != Judgement::Valid || property.reason.is_some();
         if verdict.outcome != Outcome::Violation || has_remark {
@@ -37,7 +37,7 @@ pub(super) fn promised(verdict: &Verdict) -> String {
         } else if property.exercised > 0 {
             held.push(property.property.as_str());
         } else {
-            unexercised.push(property.property.as_str());
+            untested.push(property.property.as_str());
         }
     }
 
@@ -47,7 +47,7 @@ pub(super) fn promised(verdict: &Verdict) -> String {
         text.insert_str(after_first, &format!("FAIL  {unlisted} more properties, which the verdict names\n"));
     }
     push_names(&mut text, "  ok  ", "", &held);
-    push_names(&mut text, "  -   ", "not exercised: ", &unexercised);
+    push_names(&mut text, "  -   ", "untested: ", &untested);
     if let Some(line) = unpromised_line(&unpromised(verdict)) {
         push_line(&mut text, &line);
     }
@@ -111,9 +111,9 @@ fn property_line(property: &PropertyVerdict, outcome: &Outcome, width: usize) ->
             // Nothing is "ok" in a run that has no verdict.
             let (mark, held) = match (outcome, property.exercised) {
                 (_, 0) if property.property == "recovers" && property.reason.is_none() => {
-                    ("  -  ", "not exercised: no request followed the faults".to_owned())
+                    ("  -  ", "untested: no request followed the faults".to_owned())
                 }
-                (_, 0) => ("  -  ", "not exercised".to_owned()),
+                (_, 0) => ("  -  ", "untested".to_owned()),
                 (Outcome::Clean | Outcome::Violation, _) => ("  ok ", format!("held ({checks})")),
                 _ => ("  -  ", format!("no violation ({checks})")),
             };
@@ -145,6 +145,7 @@ mod tests {
             promised: None,
             standing: Standing::Promised,
             judgement: Judgement::Valid,
+            status: None,
             reason: None,
             exercised: 3,
             violations: 0,

@@ -37,11 +37,14 @@ impl Nodes {
         self.states[node].is_left_out
     }
 
-    /// Whether a node has crashed twice while it was joining, and that decides the verdict.
+    /// Whether a node has crashed twice or had a memory error while it was joining, and that decides the verdict.
     pub(in crate::run) fn has_failed_to_join(&self, node: usize, run: &Run<'_>) -> bool {
         let is_judged =
             run.task.header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
-        is_judged && self.states[node].membership == MemberState::Joining && self.states[node].crashes_in_join.len() > 1
+        let state = &self.states[node];
+        is_judged
+            && state.membership == MemberState::Joining
+            && (state.crashes_in_join.len() > 1 || state.has_memory_error)
     }
 
     /// The node that last claimed to lead the role at this position.

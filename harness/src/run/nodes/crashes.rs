@@ -1,7 +1,8 @@
 //! Handles the crashes of a real system's daemons, as their exit statuses and their logs show them.
 //!
 //! A crash is a violation unless the node was allowed to exit: after a disk fault, during a shutdown, or while it is no
-//! member. A joining node is restarted whenever it exits, so its crashes are counted, and two are a violation.
+//! member. A joining node is restarted whenever it exits, so its crashes are counted. Two are a violation, and so is one
+//! memory error.
 //!
 //! The executor's log lines arrive at `handle_forbidden_line`, and the code for exits calls `note_crash`. They update
 //! the node's `has_crashed`, `crashes_in_join` and `forbidden_lines`, and add notes for the user.
@@ -27,6 +28,9 @@ const ANY_LINES_MAX: usize = 10;
 /// Beyond those, only new messages are recorded, up to this many lines.
 const DISTINCT_LINES_MAX: usize = 100;
 
+/// Ends the note on a crash message that is allowed, or of an adapter.
+const UNFORBIDDEN: &str = "the description does not forbid that";
+
 /// The forbidden lines of one incarnation that are in the history, without their IDs.
 #[derive(Debug, Default)]
 pub(in crate::run) struct RecordedLines(Vec<String>);
@@ -43,7 +47,6 @@ impl RecordedLines {
     }
 }
 
-/// Adds a note on a logged crash that is no violation, unless this program has one already.
 impl Nodes {
     /// Handles a log line that is forbidden, or that would be if the description forbade crashes. Returns whether it
     /// shows that a node has failed to join.
@@ -78,6 +81,9 @@ impl Nodes {
             self.handle_uncertain_line(node, found, run, out);
             return false;
         }
+        if found.is_doubt() {
+            self.record_dead_thread(node, &found, run, out);
+        }
         if found.excuse.is_some() || found.is_dead_thread() && (!found.is_forbidden || nemesis.is_shutting_down(node)) {
             note_dead_thread(node, &found, run, out);
             return false;
@@ -85,7 +91,7 @@ impl Nodes {
 
         let message = found.message();
         let name = run.name(node);
-        let ForbiddenMatch { process, text, lines, is_forbidden, .. } = found;
+        let ForbiddenMatch { process, text, lines, is_forbidden, is_implied, .. } = found;
         let is_member = self.is_member(node);
 
         // A node may exit after a disk fault, outside the cluster, during a shutdown, or after the kill of another of
@@ -94,21 +100,23 @@ impl Nodes {
             || !is_member
             || nemesis.is_shutting_down(node)
             || nemesis.has_killed_other_daemon(node, &process);
-        let is_excused = may_exit && (!is_memory_error || self.is_joining_unimpaired(node));
+        let is_excused = may_exit && !is_memory_error;
 
         // Count a crash during a join. For any other crash that is no violation, tell the user why.
         let mut has_failed_to_join = false;
-        if is_forbidden_crash && self.is_joining_unimpaired(node) && !nemesis.is_shutting_down(node) {
+        let is_joining = self.is_joining_unimpaired(node);
+        if is_forbidden_crash && is_joining && !nemesis.is_shutting_down(node) {
             has_failed_to_join = self.record_crash_in_join(node, &format!("{process}: {}", lines[0]), run, out);
         } else if !is_forbidden || is_excused {
             let advice = match is_forbidden {
                 true => "the node was allowed to exit then",
-                false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
+                false => UNFORBIDDEN,
             };
-            if !is_excused {
-                self.states[node].daemons.entry(process.clone()).or_default().crash = Some(message.clone());
-            }
             note_logged_crash(node, &process, &message, advice, run, out);
+        }
+        // If the daemon dies of this line, its exit names it.
+        if (!is_forbidden || is_implied && !is_joining) && !is_excused {
+            self.states[node].daemons.entry(process.clone()).or_default().crash = Some(message);
         }
 
         // Record a forbidden line for the checker. Excused lines have their own limit, so that they can't crowd out the
@@ -124,9 +132,25 @@ impl Nodes {
             if is_memory_error {
                 value["memory_error"] = true.into();
             }
+            if is_implied {
+                value["implied"] = true.into();
+            }
             out.recorder.node(name, "forbidden-line", &value);
         }
         has_failed_to_join
+    }
+
+    /// Records a thread that may have died of a bug. The checker decides whether a fault explains it.
+    fn record_dead_thread(&mut self, node: usize, found: &ForbiddenMatch, run: &Run<'_>, out: &mut Outputs) {
+        let line = found.message();
+        // A thread that dies again and again under faults may do so without one too.
+        if self.states[node].dead_threads < DISTINCT_LINES_MAX {
+            self.states[node].dead_threads += 1;
+            let pattern = found.exception.as_deref().unwrap_or(&found.text);
+            let is_timeout = found.excuse == Some(Excuse::Timeout);
+            let value = json!({ "process": found.process, "line": line, "pattern": pattern, "timeout": is_timeout });
+            out.recorder.node(run.name(node), "dead-thread", &value);
+        }
     }
 
     /// Handles a line that proves no crash by itself.
@@ -182,6 +206,7 @@ impl Nodes {
     }
 }
 
+/// Adds a note on a logged crash that is no violation, unless this program has one already.
 fn note_logged_crash(node: usize, process: &str, message: &str, advice: &str, run: &Run<'_>, out: &mut Outputs) {
     let name = run.name(node);
     let note_prefix = format!("the log of {process} shows a crash on ");
@@ -195,9 +220,10 @@ fn note_dead_thread(node: usize, found: &ForbiddenMatch, run: &Run<'_>, out: &mu
     let note_prefix = format!("a thread of {} died on ", found.process);
     let advice = match found.excuse {
         Some(Excuse::LostConnection) => "a connection error is no violation",
+        Some(Excuse::Timeout) => "a timeout is a doubt, unless a fault explains it",
         Some(Excuse::UnreadableTrace) => "its trace is unreadable, so it may be a connection error",
         None if found.is_forbidden => "the node was being stopped",
-        None => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
+        None => UNFORBIDDEN,
     };
     if !out.notes.iter().any(|note| note.starts_with(&note_prefix) && note.ends_with(advice)) {
         let message = found.message();

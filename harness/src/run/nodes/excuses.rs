@@ -7,7 +7,7 @@
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::{FILES_INTACT, RecoveryStep};
-use temblor_checkers::status::ProcessStatus;
+use temblor_checkers::status::{FATAL_WITHIN_NS, ProcessStatus};
 
 use super::Nodes;
 use crate::run::outputs::Outputs;
@@ -18,9 +18,6 @@ use crate::systems::daemons::{ForbiddenMatch, MemoryReport};
 
 /// The most excused exits and crashes that a run lists. A daemon under a restart policy may exit for ever.
 const EXITS_MAX: usize = 1_000;
-
-/// A program that exits within this time after it has logged a dereference of null has died of it, in ns.
-pub(super) const FATAL_WITHIN_NS: u64 = 3_000_000_000;
 
 /// A logged dereference of nil or null, which its program may have caught.
 #[derive(Debug)]

@@ -77,16 +77,16 @@ impl Nodes {
         }
 
         // Look for signs of a crash.
-        let mut has_failed_to_join = false;
-        if self.is_joining_unimpaired(node) && status.crash_signal().is_some() {
-            has_failed_to_join = self.record_crash_in_join(node, how, run, out);
-        }
         if killed_by.is_none() {
             self.note_crash(node, daemon.as_deref(), status);
             self.note_memory_error_at_exit(node, daemon.as_deref(), status, &mut value, run);
             if let Some(fault) = self.excusing_disk_fault(node).or(daemon_killed_by.map(|_| "kill-process")) {
                 self.list_excused_exit(node, fault, daemon.as_deref(), status, run);
             }
+        }
+        let mut has_failed_to_join = false;
+        if self.is_joining_unimpaired(node) && status.crash_signal().is_some() {
+            has_failed_to_join = self.record_crash_in_join(node, how, run, out);
         }
         if let Some(daemon) = daemon {
             value["process"] = daemon.into();

@@ -3,8 +3,10 @@
 //! Each node's latest error stays in its `last_logged_error`, because an exit may follow whose witness quotes it.
 //! Earlier ones move to `logged_errors`, which `run.json` lists.
 
+use temblor_checkers::status::FATAL_WITHIN_NS;
+
 use super::Nodes;
-use super::excuses::FATAL_WITHIN_NS;
+
 use crate::run::state::Run;
 use crate::store::logged_errors::{LoggedError, LoggedErrors};
 use crate::systems::daemons::ForbiddenMatch;

@@ -10,10 +10,9 @@
 
 use serde_json::json;
 use temblor_checkers::faults::RecoveryStep;
-use temblor_checkers::status::ProcessStatus;
+use temblor_checkers::status::{FATAL_WITHIN_NS, ProcessStatus};
 
 use super::Nodes;
-use super::excuses::FATAL_WITHIN_NS;
 use crate::host::text::counted;
 use crate::run::commands::Command;
 use crate::run::lateness::Lateness;

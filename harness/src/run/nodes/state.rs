@@ -80,6 +80,8 @@ pub(crate) struct ClusterNode {
     pub(in crate::run) forbidden_lines: super::crashes::RecordedLines,
     /// The recorded forbidden lines that this incarnation logged while it was allowed to exit.
     pub(in crate::run) excused_forbidden_lines: super::crashes::RecordedLines,
+    /// How many of its dead threads are in the history.
+    pub(super) dead_threads: usize,
     /// The crashes since the node last began to join the cluster. Each is identified by the node's incarnation, and the
     /// time of the last exit of one of its daemons before, in ns.
     pub(in crate::run) crashes_in_join: BTreeSet<(u32, u64)>,

@@ -26,6 +26,7 @@ fn header() -> Header {
         refusals: Refusals::Ignore,
         initially: None,
         require: None,
+        implied: Vec::new(),
         fifo_gaps: None,
         availability_ppm: None,
         settle_us: None,

@@ -119,6 +119,7 @@ pub(super) fn exec(
         limit_us,
         invocation: String::new(),
         fail_on: Vec::new(),
+        may_fail: Vec::new(),
         until_end: false,
         is_unseen: true,
     };

@@ -58,6 +58,9 @@ impl UserTests {
         let Some(mut execution) = self.executions.running.remove(&id) else { return };
         // For a test during the faults, write to the history which nodes it used, and when.
         self.record_contact(&execution, cx.run, cx.scripts, cx.out);
+        if self.is_idle_script(id, &execution, cx.run, cx.scripts) {
+            execution.value["idle"] = true.into();
+        }
         execution.has_met_fault = self.executions.last_fault_ns.is_some();
         // Both kinds run after the heal: `After` once, and `Settled` until it succeeds.
         if execution.excuse.is_none() && matches!(execution.test.when, When::After | When::Settled) {

@@ -62,7 +62,7 @@ impl UserTests {
     pub(in crate::run) fn record_use(&mut self, node: usize, first_ns: u64, last_ns: u64) {
         let is_load_on_node = |execution: &&mut Execution| {
             execution.node == node
-                && execution.test.when == When::During
+                && matches!(execution.test.when, When::During | When::Script)
                 && execution.begun_ns < last_ns
                 && !execution.is_cancelled
         };
@@ -85,6 +85,15 @@ impl UserTests {
             || execution.is_suite
             || scripts.has_faults()
             || execution.contact_ns.is_none() && (self.contact.has_bypass || !has_servers)
+    }
+
+    /// Whether the execution with this id is the user's script, and has neither used a node nor run a command on one.
+    pub(super) fn is_idle_script(&self, id: u32, execution: &Execution, run: &Run<'_>, scripts: &Scripts) -> bool {
+        execution.test.when == When::Script
+            && run.layout.tests.iter().any(|test| test.when == When::Script && test.name == execution.test.name)
+            && execution.contact_ns.is_none()
+            && self.executions.count == id
+            && !self.has_unobservable_contact(execution, run, scripts)
     }
 
     /// Whether a scene that has waited since this time must wait longer, because load has yet to use the system.

@@ -41,7 +41,7 @@ pub(in crate::run) struct Executions {
     /// The running executions, by their ids.
     pub running: BTreeMap<u32, Execution>,
     /// The number of executions so far, which is also the id of the latest.
-    count: u32,
+    pub(super) count: u32,
     /// When a fault was last in force, in ns.
     pub last_fault_ns: Option<u64>,
     /// The limit of an execution that has failed by reaching it, in us.

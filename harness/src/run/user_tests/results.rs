@@ -4,8 +4,8 @@
 //! excuse, such as a fault on its own machine, or if its results are incomplete (`doubt`), for example because cases
 //! were skipped.
 //!
-//! Load may fail. Its failure still counts as a violation (`counts`) if it is a crash, or matches one of the test's
-//! `fail-on` patterns.
+//! A failure of load counts as a violation (`counts`) if it is a crash, or matches one of the test's `fail-on` patterns.
+//! Otherwise it is a doubt, unless it is a connection error or `may-fail` matches it (`accepted`).
 //!
 //! `Results::decide` is called once as each execution ends. A test's `when` says
 //! whether it runs before, during or after the faults.
@@ -20,7 +20,7 @@ use crate::host::pattern::contains;
 use crate::run::outcome::CommandStatus;
 use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
-use crate::store::load_failures::{LoadFailure, LoadFailures};
+use crate::store::load_failures::{LoadFailure, LoadFailures, pattern_for};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
 use crate::store::test_output::{TEXT_MAX, crash, first_line, is_progress, kind_with_causes, messages, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
@@ -213,11 +213,15 @@ impl Results {
                 || matches_fail_on(&execution.test, name, failure)
         });
         for (name, failure) in &others {
-            self.tally_load_failure(execution, name, &failure.cause, failure.kind);
+            self.tally_load_failure(execution, name, &failure.cause, failure);
         }
         if execution.is_load() {
-            // Failed assertions come first, and broken connections last.
-            others.sort_by_key(|(_, failure)| failure.kind);
+            // Doubts come first, so that none is left out of the op.
+            others.sort_by_cached_key(|(name, failure)| {
+                let is_harmless = failure.kind == FailureKind::Connection
+                    || is_accepted(&execution.test, name, &failure.cause, failure);
+                (is_harmless, failure.kind)
+            });
         }
 
         let mut cases = Vec::new();
@@ -230,6 +234,8 @@ impl Results {
                 if let Some(cause) = cause_with_match(&execution.test, name, failure) {
                     case["cause"] = cause.into();
                 }
+            } else {
+                mark_load_failure(execution, name, &failure.cause, failure, &mut case);
             }
             bytes += case.to_string().len();
             if bytes <= CASE_BYTES_MAX {
@@ -279,7 +285,8 @@ impl Results {
             failure.cause = cause_with_match(&execution.test, "", &failure).unwrap_or(failure.cause);
         } else if value.get("crash").is_none() {
             let message = if failure.cause.is_empty() { status.to_string() } else { failure.cause.clone() };
-            self.tally_load_failure(execution, "", &message, failure.kind);
+            self.tally_load_failure(execution, "", &message, &failure);
+            mark_load_failure(execution, "", &message, &failure, value);
         }
         if !failure.cause.is_empty() {
             value["cause"] = failure.cause.into();
@@ -288,16 +295,37 @@ impl Results {
     }
 
     /// Tallies a failure that does not count, if the execution is load.
-    fn tally_load_failure(&mut self, execution: &Execution, case: &str, message: &str, kind: FailureKind) {
+    fn tally_load_failure(&mut self, execution: &Execution, case: &str, message: &str, failure: &CaseFailure) {
         if execution.is_load() {
             self.load.add(LoadFailure {
-                kind,
+                kind: failure.kind,
+                is_accepted: is_accepted(&execution.test, case, message, failure),
                 test: execution.test.name.clone(),
                 case: case.to_owned(),
                 message: message.to_owned(),
                 count: 1,
             });
         }
+    }
+}
+
+/// Whether a `may-fail` pattern matches a failure with this message. Other lines of the output don't count, because they
+/// may be about an earlier, harmless error.
+fn is_accepted(test: &TestLayout, case: &str, message: &str, failure: &CaseFailure) -> bool {
+    let whole_message = failure.texts.iter().filter(|text| first_line(text) == message).map(String::as_str);
+    let texts = Vec::from_iter([message].into_iter().chain(whole_message).map(|text| format!("{case}: {text}")));
+    test.may_fail.iter().any(|pattern| texts.iter().any(|text| contains(text, pattern)))
+}
+
+/// Adds to a failure of load that does not count either that it is accepted, or the pattern that would decide it.
+fn mark_load_failure(execution: &Execution, case: &str, message: &str, failure: &CaseFailure, value: &mut Value) {
+    if !execution.is_load() || failure.kind == FailureKind::Connection {
+        return;
+    }
+    if is_accepted(&execution.test, case, message, failure) {
+        value["accepted"] = true.into();
+    } else {
+        value["pattern"] = pattern_for(if failure.kind == FailureKind::Assertion { case } else { "" }, message).into();
     }
 }
 

@@ -27,6 +27,7 @@ fn load() -> TestLayout {
         limit_us: 1_000_000,
         invocation: String::new(),
         fail_on: Vec::new(),
+        may_fail: Vec::new(),
         until_end: false,
         is_unseen: false,
         kinds: Vec::new(),

@@ -1,5 +1,6 @@
 //! The class of a run: what it proved, with the reason in words. A run keeps its class until it is reported.
 
+use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::Verdict;
 
 use super::outcome::{Doubt, Gap, RunOutcome, checks, reason};
@@ -35,9 +36,11 @@ impl Class {
         system: &System,
     ) -> Self {
         if sorted.are_all_expected() {
-            // The run is still no pass if a test or a checker has left something open (`undecided`).
-            return match sorted.undecided {
-                Some(why) => NoVerdict::beside_violations(why, system).into(),
+            // The run is still no pass if it has a doubt, or a test or a checker has left something open (`undecided`).
+            let doubt =
+                verdict.reasons_beside_violations.iter().find(|reason| matches!(reason, Reason::InDoubt { .. }));
+            return match sorted.undecided.map(str::to_owned).or(doubt.map(Reason::to_string)) {
+                Some(why) => NoVerdict::beside_violations(&why, system).into(),
                 None => Self::of_outcome(RunOutcome::Expected, verdict),
             };
         }
@@ -51,23 +54,18 @@ impl Class {
     pub(crate) fn of_outcome(outcome: RunOutcome, verdict: &Verdict) -> Self {
         let why = match outcome {
             RunOutcome::Failed | RunOutcome::Expected => format!("violated {}", names(verdict)),
-            RunOutcome::Untested { gap: Gap::Promises | Gap::AllButSurvival, .. } => {
-                "nothing happened that could violate a property".to_owned()
-            }
-            RunOutcome::Ok | RunOutcome::Untested { gap: Gap::LeaderUnderFaults, .. } => {
-                counted(checks(verdict), "check", "checks")
-            }
-            RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_) => reason(verdict),
+            RunOutcome::Ok => counted(checks(verdict), "check", "checks"),
+            RunOutcome::Untested(_) | RunOutcome::NoVerdict(_) => reason(verdict),
         };
         Self::new(outcome, why)
     }
 
-    /// Makes a run hardly tested if it was meant to test these classes of faults, and one had no effect.
+    /// Makes a run untested if it was meant to test these classes of faults, and one had no effect.
     pub(crate) fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
         let has_no_effect = |class: &&&str| verdict.counts.hits.get(**class).is_none_or(|hits| *hits == 0);
         match (&self.outcome, classes.iter().find(has_no_effect)) {
-            (RunOutcome::Ok | RunOutcome::Untested { .. }, Some(class)) => {
-                Self::new(RunOutcome::untested(Gap::AllFaults), format!("{class} had no effect"))
+            (RunOutcome::Ok | RunOutcome::Untested(_), Some(class)) => {
+                Self::new(RunOutcome::Untested(Gap::AllFaults), format!("{class} had no effect"))
             }
             _ => self,
         }

@@ -1,30 +1,23 @@
-//! What one run proved. Every command classifies its runs here; [`super::tally::Tolerance`] has the ways in which
-//! commands differ.
+//! What one run proved. Every command classifies its runs here, and adds them up in a [`super::tally::Tally`].
 
 use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::Reason;
+use temblor_checkers::tested::IMPLIED;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
 use crate::host::exit::Exit;
-use crate::report::summary::is_tested;
-use crate::report::unexercised::IMPLIED;
 
 /// What one run proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunOutcome {
-    /// OK: every promise held, and some could have been broken.
+    /// Each promise held or is untested.
     Ok,
     /// The run has a violation.
     Failed,
     /// The run has violations, and the user expects all of them.
     Expected,
-    /// The run is untested or hardly tested, depending on its gap. Other plans can make up for that.
-    Untested {
-        /// What the run did not test.
-        gap: Gap,
-        /// The requested faults that had no effect.
-        missed: Vec<String>,
-    },
+    /// The run tested too little. Other plans can make up for that.
+    Untested(Gap),
     /// The run has no verdict, and may hide a violation. No other plan makes up for that.
     NoVerdict(Doubt),
 }
@@ -32,12 +25,6 @@ pub enum RunOutcome {
 /// What a run did not test, the largest gap last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gap {
-    /// The verdict is "OK, but untested", because only `eventual-leadership` was exercised, and without a fault.
-    LeaderUnderFaults,
-    /// The verdict is "OK, but untested", because no promise was exercised.
-    Promises,
-    /// The verdict is OK, but the system promises only to survive and to recover.
-    AllButSurvival,
     /// A search made the run without faults, only to record steps or calls.
     Recording,
     /// The planted bug did not show.
@@ -79,19 +66,15 @@ impl RunOutcome {
     /// The outcome of a run that temblor completed.
     pub fn of(verdict: &Verdict) -> Self {
         match &verdict.outcome {
-            // `checks` counts how often a promise other than survival could have been broken.
-            Outcome::Clean => match (is_tested(verdict), checks(verdict)) {
-                (true, 1..) => Self::Ok,
-                (true, 0) => Self::untested(Gap::AllButSurvival),
-                (false, 1..) => Self::untested(Gap::LeaderUnderFaults),
-                (false, 0) => Self::untested(Gap::Promises),
-            },
+            Outcome::Clean => Self::Ok,
             Outcome::Violation => Self::Failed,
             Outcome::Nothing(_) if matches!(verdict.reasons[..], [Reason::NeverStarted { .. }]) => {
                 Self::NoVerdict(Doubt::NeverStarted)
             }
-            Outcome::Nothing(_) if has_recovered(verdict) => Self::untested(Gap::AllButRecovery),
-            Outcome::Nothing(_) => Self::untested(Gap::Everything),
+            // Whether the required promises were tested is decided for all runs together.
+            _ if matches!(verdict.reasons[..], [Reason::Untested { .. }]) => Self::Ok,
+            Outcome::Nothing(_) if has_recovered(verdict) => Self::Untested(Gap::AllButRecovery),
+            Outcome::Nothing(_) => Self::Untested(Gap::Everything),
             Outcome::Inconclusive(_) => Self::inconclusive(verdict),
         }
     }
@@ -99,35 +82,19 @@ impl RunOutcome {
     /// An inconclusive run is only untested if another plan could make up for each of its reasons.
     fn inconclusive(verdict: &Verdict) -> Self {
         let mut largest = Gap::SomeFaults;
-        let mut missed = Vec::new();
         for reason in &verdict.reasons {
-            let Some(gap) = Self::gap_of(reason, verdict) else { return Self::NoVerdict(Doubt::Unchecked) };
-            if let Reason::NoEffect { fault, .. } = reason {
-                missed.push(fault.clone());
-            }
+            let gap = match reason {
+                _ if !reason.is_gap() => return Self::NoVerdict(Doubt::Unchecked),
+                // `hits` has the classes of the faults that had an effect.
+                Reason::NoEffect { .. } if !verdict.counts.hits.is_empty() => Gap::SomeFaults,
+                Reason::NoEffect { .. } | Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
+                Reason::NoEvents { .. } => Gap::Events,
+                Reason::Untested { .. } => continue,
+                _ => Gap::Answers,
+            };
             largest = largest.max(gap);
         }
-        Self::Untested { gap: largest, missed }
-    }
-
-    /// What a run with this reason did not test; `None` if the reason may hide a violation.
-    pub(super) fn gap_of(reason: &Reason, verdict: &Verdict) -> Option<Gap> {
-        Some(match reason {
-            // `hits` has the classes of the faults that had an effect.
-            Reason::NoEffect { .. } if !verdict.counts.hits.is_empty() => Gap::SomeFaults,
-            Reason::NoEffect { .. } | Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
-            Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
-                Gap::Answers
-            }
-            Reason::NoEvents { .. } => Gap::Events,
-            // That includes any reason that is added later.
-            _ => return None,
-        })
-    }
-
-    /// An untested run in which no particular fault was missed.
-    pub(crate) fn untested(gap: Gap) -> Self {
-        Self::Untested { gap, missed: Vec::new() }
+        Self::Untested(largest)
     }
 
     /// The outcome of a run with this exit code, which also says whether it was aborted or lost files.
@@ -142,9 +109,26 @@ impl RunOutcome {
     /// What the run did not test, if it is untested.
     pub fn gap(&self) -> Option<Gap> {
         match self {
-            Self::Untested { gap, .. } => Some(*gap),
+            Self::Untested(gap) => Some(*gap),
             _ => None,
         }
+    }
+
+    /// Whether the promises that held in the run count as tested.
+    pub(crate) fn has_evidence(&self) -> bool {
+        matches!(
+            self,
+            Self::Ok
+                | Self::Failed
+                | Self::Expected
+                | Self::Untested(Gap::SomeFaults)
+                | Self::NoVerdict(Doubt::Expected)
+        )
+    }
+
+    /// Whether the run had nothing to judge.
+    pub(crate) fn is_empty_run(&self) -> bool {
+        self.never_started() || self.gap().is_some_and(Gap::is_empty_run)
     }
 
     /// Whether the system did not start.

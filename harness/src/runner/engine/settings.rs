@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use serde_json::Value;
 use temblor_checkers::options::Options;
+use temblor_checkers::reason::Reason;
+use temblor_checkers::verdict::Outcome;
 use temblor_workloads::plan::Plan;
 
 use super::class::Class;
@@ -148,31 +150,33 @@ pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &P
         Ok(run) => run,
         Err(error) => return broken_attempt(error),
     };
-    let record = &run.record;
-    let exit = Exit::from(record.verdict());
-    // The exit codes differ if the run was aborted or lost files, which its verdict doesn't show.
-    let outcome = if run.exit() == exit {
-        let sorted = sort(&system.expected_failures(), &record.verdict, record.path());
-        Class::of(&record.verdict, &sorted, Some(record), system).outcome
-    } else {
-        RunOutcome::with_exit(&record.verdict, run.exit())
-    };
-
-    let mut attempt = attempt_with(outcome, run, system, plan);
+    let mut attempt = attempt_with(outcome_of(run, system), run, system, plan);
     // The pace only has to fall if lateness costs verdicts.
-    attempt.is_late &= !matches!(exit, Exit::Clean | Exit::Violation);
+    attempt.is_late &= attempt.outcome != RunOutcome::Ok && run.record.verdict.outcome != Outcome::Violation;
     attempt
+}
+
+/// What a run of this system has proved.
+pub(crate) fn outcome_of(run: &ExecutedRun, system: &System) -> RunOutcome {
+    let record = &run.record;
+    // The exit codes differ if the run was aborted or lost files, which its verdict doesn't show.
+    if run.exit() != Exit::from(record.verdict()) {
+        return RunOutcome::with_exit(&record.verdict, run.exit());
+    }
+    let sorted = sort(&system.expected_failures(), &record.verdict, record.path());
+    Class::of(&record.verdict, &sorted, Some(record), system).outcome
 }
 
 /// Like [`attempt`], for a run whose outcome is known.
 pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &System, plan: &Plan) -> Attempt {
     let record = &run.record;
     let has_checker_failed = record.verdict.checker_error.is_some() && !outcome.never_started();
+    let has_doubt = record.verdict.reasons.iter().any(|reason| matches!(reason, Reason::InDoubt { .. }));
     Attempt {
         is_late: was_late(record.facts(), system.bound_ms(plan)),
         is_aborted: run.is_aborted,
         // A node that exits in the same way at each start would do so again.
-        is_final: has_checker_failed || matches!(record.facts().blame, Some(Blame::ExitsOf(_))),
+        is_final: has_checker_failed || has_doubt || matches!(record.facts().blame, Some(Blame::ExitsOf(_))),
         limit: limit_behind(record),
         ..Attempt::new(outcome)
     }

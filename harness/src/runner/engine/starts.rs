@@ -1,5 +1,4 @@
-//! The rule for failed starts. Over thousands of runs some starts fail by chance, but a crash or a pattern is a
-//! finding.
+//! The rule for failed starts. Each is a doubt, and a command gives up once more runs would only fail too.
 
 use std::fmt;
 
@@ -7,9 +6,9 @@ use super::outcome::{Doubt, RunOutcome};
 use crate::host::exit::Exit;
 use crate::host::text::counted;
 
-/// Fewer failed starts than this may be chance, unless there was no other start.
+/// Fewer mishaps than this may be chance.
 const FAILURES_BEYOND_CHANCE: u64 = 3;
-/// At most one start in this many may fail.
+/// At most one run in this many may have a mishap.
 const ONE_IN: u64 = 10;
 /// After this many failed starts in a row, the system has stopped starting.
 const IN_A_ROW_MAX: u64 = 5;
@@ -34,7 +33,7 @@ pub(crate) enum StartProblem {
     AllFailed,
     FailedInARow,
     Crashed(u64),
-    TooMany { failed: u64, all: u64 },
+    Some { failed: u64, all: u64 },
 }
 
 impl Starts {
@@ -75,7 +74,7 @@ impl Starts {
         } else if crashed > 0 {
             Some(StartProblem::Crashed(crashed))
         } else {
-            is_too_often(failed, all).then_some(StartProblem::TooMany { failed, all })
+            (failed > 0).then_some(StartProblem::Some { failed, all })
         }
     }
 }
@@ -89,7 +88,7 @@ impl StartProblem {
     pub(crate) fn exit(self) -> Exit {
         match self {
             Self::AllFailed | Self::FailedInARow => Exit::Nothing,
-            Self::Crashed(_) | Self::TooMany { .. } => Exit::Inconclusive,
+            Self::Crashed(_) | Self::Some { .. } => Exit::Inconclusive,
         }
     }
 }
@@ -102,7 +101,7 @@ impl fmt::Display for StartProblem {
             Self::Crashed(count) => {
                 write!(f, "a node crashed in {} without any fault", counted(count, "start", "starts"))
             }
-            Self::TooMany { failed, all } => write!(f, "{failed} of {all} starts failed, more than 1 in {ONE_IN}"),
+            Self::Some { failed, all } => write!(f, "{failed} of {all} starts failed"),
         }
     }
 }
@@ -125,15 +124,12 @@ mod tests {
     }
 
     #[test]
-    fn rare_failed_starts_are_accepted() {
+    fn no_number_of_good_starts_makes_up_for_a_failed_one() {
         let held = |count| ".".repeat(count);
-        for runs in [String::new(), "ff.".to_owned(), format!("f.ff{}", held(26)), format!(".ffff.f{}", held(43))] {
-            assert_eq!(starts(&runs).problem(), None, "{runs}");
-            assert!(!starts(&runs).is_hopeless(), "{runs}");
-        }
+        assert_eq!(starts(&held(9)).problem(), None);
         for (runs, problem) in [
             ("f".to_owned(), StartProblem::AllFailed),
-            (format!("f.ff{}", held(25)), StartProblem::TooMany { failed: 3, all: 29 }),
+            (format!("f{}", held(999)), StartProblem::Some { failed: 1, all: 1_000 }),
             (format!(".fffff{}", held(999)), StartProblem::FailedInARow),
             (format!("c{}", held(999)), StartProblem::Crashed(1)),
         ] {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::NEVER_STARTED;
 use temblor_checkers::reason::Reason;
 use temblor_checkers::table::{self, PropertyKind};
+use temblor_checkers::verdict::Verdict;
 
 use super::outcome::{Doubt, RunOutcome, reason};
 use crate::host::pattern::{contains, template};
@@ -17,17 +18,18 @@ use crate::store::record::facts::Blame;
 use crate::systems::System;
 
 /// The line above the list.
-pub(crate) const HEADING: &str = "Runs without a verdict:";
+pub(crate) const HEADING: &str = "Inconclusive runs:";
 /// The note on one failed start that may have lacked CPU time.
 pub(crate) const BUSY_HOST: &str = "the host was busy during this start";
 /// How many different reasons of each kind are listed.
 const LISTED_MAX: usize = 20;
 /// How much of a reason or an error is kept, in columns.
 const WHY_MAX: usize = 500;
-/// Phrases of reasons, each with its wording up to 0.6. An `undecided` entry may quote either.
-const FORMER_WORDINGS: [(&str, &str); 4] = [
+/// Phrases of reasons, each with an earlier wording. An `undecided` entry may quote either.
+const FORMER_WORDINGS: [(&str, &str); 5] = [
+    (" is in doubt: ", " is unknown: "),
     ("the host was", "the machine was"),
-    ("the run was hardly tested", "the run tested almost nothing"),
+    ("the run tested too little", "the run tested almost nothing"),
     ("no check ran", "no test that judges ran"),
     ("it needs `[replicas]` and at least two nodes", "that takes `[replicas]`, and two nodes that have started"),
 ];
@@ -89,16 +91,15 @@ impl NoVerdict {
 
         // Otherwise, blame a late host, or quote the node whose exits prevented the verdict.
         let mut quoted = String::new();
-        let may_be_late = run.verdict.checker_error.is_none() && run.verdict.reasons.iter().all(may_come_from_lateness);
         match &run.facts().blame {
-            Some(Blame::Host) if may_be_late => missing_verdict.doubt = Doubt::Host,
+            Some(Blame::Host) if may_be_late(run.verdict()) => missing_verdict.doubt = Doubt::Host,
             Some(Blame::ExitsOf(node)) => quoted = quote(errors().iter().rfind(|error| error.node == *node)),
             _ => {}
         }
         missing_verdict.why += &quoted;
 
         // Only the reasons that may hide a violation need an entry in `[[expected]]`.
-        let reasons = run.verdict.reasons.iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
+        let reasons = run.verdict.reasons.iter().filter(|reason| !reason.is_gap());
         missing_verdict.mark_if_expected(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
         Some(missing_verdict)
     }
@@ -145,12 +146,18 @@ fn quote(error: Option<&ExitError>) -> String {
     message.map_or(String::new(), |message| format!(": \"{}\"", clipped(message, WHY_MAX)))
 }
 
+/// Whether a late host can be the cause of all that a verdict leaves open.
+fn may_be_late(verdict: &Verdict) -> bool {
+    verdict.checker_error.is_none() && verdict.reasons.iter().all(may_come_from_lateness)
+}
+
 /// Whether a late host can be the cause of this reason. It can't keep a safety property from being checked.
 fn may_come_from_lateness(reason: &Reason) -> bool {
     match reason {
         Reason::Unknown { property, .. } => {
             table::find(property).is_none_or(|checker| checker.kind != PropertyKind::Safety)
         }
+        Reason::InDoubt { .. } => false,
         _ => true,
     }
 }
@@ -252,7 +259,7 @@ mod tests {
         all.add(NoVerdict::new(Doubt::NeverStarted, "port 7002 is in use"), Some("runs/3".to_owned()));
         all.add(NoVerdict::new(Doubt::CrashedAtStart, "assertion failed"), Some("runs/4".to_owned()));
         expect_test::expect![[r#"
-            Runs without a verdict:
+            Inconclusive runs:
               1 crash at the start: assertion failed
                 run: results/runs/4
               2 failed starts: port 7001 is in use
@@ -270,7 +277,7 @@ mod tests {
         }
         let stored: NoVerdictRuns = serde_json::from_str(&serde_json::to_string(&all).unwrap()).unwrap();
         expect_test::expect![[r#"
-            Runs without a verdict:
+            Inconclusive runs:
               3 failed starts: in use; the host was busy during 2 of them
               1 failed start: not ready; the host was busy during this start
         "#]]

@@ -4,7 +4,7 @@
 //! The planner in `temblor_workloads` takes the user's plan options ([`Wishes`]) and what the system allows
 //! ([`Setting`]).
 //!
-//! A run is hardly tested if a fault that the user requested has no effect. So a short plan for a bundled algorithm is
+//! A run tests too little if a fault that the user requested has no effect. So a short plan for a bundled algorithm is
 //! simulated first, and replaced if that would happen.
 //!
 //! [`drawn`] (from the command line), [`varied`] (for searches) and [`read`] (from a file) are the main entry points. A
@@ -27,6 +27,7 @@ use temblor_workloads::lectures;
 use temblor_workloads::plan::{Aim, Ask, Plan, SceneCheck};
 use temblor_workloads::setting::Setting;
 
+use super::further::Further;
 use crate::config::options::{Executor, WishArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
@@ -76,10 +77,10 @@ pub(crate) fn draw_as_guided(
     (options, guide): (&Wishes, Option<&Guide>),
     seed: u64,
 ) -> Result<(Plan, Vec<DrawnScene>)> {
-    let setting = setting_for(system, nodes, options)?;
+    let (setting, options) = &setting_for(system, nodes, options)?;
     let drawn = match guide {
-        Some(guide) => draw_guided(&setting, options, seed, guide),
-        None => draw(&setting, options, seed).map(|plan| (plan, Vec::new())),
+        Some(guide) => draw_guided(setting, options, seed, guide),
+        None => draw(setting, options, seed).map(|plan| (plan, Vec::new())),
     };
 
     let (plan, scenes) = drawn.map_err(|error| match line_of_refused_fault(system, options, &error.0) {
@@ -114,23 +115,21 @@ pub fn storm(
     limits.keeps_length |= system.is_judged_as_statistic();
     limits.keeps_rate |= system.is_judged_as_statistic();
 
-    let plan = draw_storm(&setting_for(system, nodes, options)?, options, limits, seed)
-        .map_err(|error| usage(error.to_string()))?;
+    let (setting, options) = &setting_for(system, nodes, options)?;
+    let plan = draw_storm(setting, options, limits, seed).map_err(|error| usage(error.to_string()))?;
     Ok(plan.map(|plan| adapt_to_system(plan, executor, system)))
 }
 
-/// What the planner may do with these nodes. The nemesis `all` means only the faults that are possible here.
-fn setting_for(system: &System, nodes: Vec<String>, options: &Wishes) -> Result<Setting> {
+/// What the planner may do with these nodes, and the options without the faults that this host can't inject.
+pub(super) fn setting_for(system: &System, nodes: Vec<String>, options: &Wishes) -> Result<(Setting, Wishes)> {
     system.check_nodes(&nodes)?;
     let mut setting = system.setting(nodes);
-    if options.nemesis.iter().any(|name| name.trim() == "all") {
-        leave_out_impossible(&mut setting);
-    }
-    Ok(setting)
+    let options = leave_out_impossible(&mut setting, options);
+    Ok((setting, options))
 }
 
 /// Adds what the planner doesn't know of the system and the executor.
-fn adapt_to_system(mut plan: Plan, executor: Executor, system: &System) -> Plan {
+pub(super) fn adapt_to_system(mut plan: Plan, executor: Executor, system: &System) -> Plan {
     // A simulated disk gets its profile, the file system that it imitates, from the description or the default.
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
     // A plan without `disk` may still need one in real time, as for a power failure of a user's node. Virtual time
@@ -191,8 +190,7 @@ pub fn varied(executor: Executor, system: &System, seed: u64) -> Result<Plan> {
 pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) -> Result<Plan> {
     let system = &with_transaction_args(system, args)?;
     let count = args.nodes.unwrap_or(system.nodes());
-    let nodes = if args.names.is_empty() { system.node_names(count) } else { args.names.clone() };
-    let options = planner_options(system, args, &nodes);
+    let (nodes, options) = nodes_and_options(system, args);
     let draw_candidate = |draw_seed: u64| -> Result<Plan> {
         let mut plan = draw_for(executor, system, nodes.clone(), &options, draw_seed)?;
         plan.seed = seed;
@@ -219,8 +217,22 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
     Ok(first)
 }
 
-/// The planner's options from the command line, with the system's defaults for the rest.
-fn planner_options(system: &System, args: &WishArgs, nodes: &[String]) -> Wishes {
+/// The further plan of a seed, with the command line's options.
+pub(crate) fn drawn_further(
+    system: &System,
+    args: &WishArgs,
+    executor: Executor,
+    further: &Further<'_>,
+) -> Result<Plan> {
+    let system = &with_transaction_args(system, args)?;
+    let (nodes, options) = nodes_and_options(system, args);
+    further.draw(executor, system, nodes, &options, |plan| apply_args(plan, args, args.nodes.unwrap_or(system.nodes())))
+}
+
+/// The nodes and the planner's options from the command line, with the system's defaults for the rest.
+pub(crate) fn nodes_and_options(system: &System, args: &WishArgs) -> (Vec<String>, Wishes) {
+    let count = args.nodes.unwrap_or(system.nodes());
+    let nodes = if args.names.is_empty() { system.node_names(count) } else { args.names.clone() };
     let mut options = Wishes {
         workload: args.workload.clone().unwrap_or_else(|| default_workload(system).to_owned()),
         nemesis: if args.nemesis.is_empty() { system.nemesis() } else { args.nemesis.clone() },
@@ -234,8 +246,8 @@ fn planner_options(system: &System, args: &WishArgs, nodes: &[String]) -> Wishes
         latency: args.latency_dist,
         requests: args.requests,
     };
-    options.length_us = length_us(system, nodes.to_vec(), &options, args.time_limit);
-    options
+    options.length_us = length_us(system, nodes.clone(), &options, args.time_limit);
+    (nodes, options)
 }
 
 /// Applies the arguments that play no part in drawing a plan.
@@ -303,7 +315,7 @@ fn choose_disk(plan: &mut Plan, args: &WishArgs) {
 }
 
 /// Whether a plan can be simulated in a moment. Longer ones have room for every fault.
-fn is_short(plan: &Plan) -> bool {
+pub(super) fn is_short(plan: &Plan) -> bool {
     let pairs = plan.nodes.len().pow(2) as u64;
     plan.length_us.saturating_mul(pairs) <= SHORT_US
         && plan.operations.len() <= SHORT_OPERATIONS.max(SHORT_FRAMES / pairs as usize)

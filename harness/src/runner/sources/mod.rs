@@ -2,6 +2,7 @@
 
 pub(crate) mod explore;
 pub(crate) mod feedback;
+pub(crate) mod further;
 pub(crate) mod generator;
 pub(crate) mod screening;
 pub(crate) mod worklist;

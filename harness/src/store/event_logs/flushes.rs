@@ -5,6 +5,8 @@
 
 use temblor_checkers::logs::Flushing;
 
+use crate::config::flushed::Flushed;
+
 use super::texts::PatternKey;
 
 /// No runtime has an output buffer this small, in bytes. So a shorter piece of a log was flushed on purpose.
@@ -87,29 +89,40 @@ impl Flushes {
 
     /// Whether the program visibly buffers its lines.
     pub(crate) fn shows_buffering(self) -> bool {
-        let is_only_at_exit = self.has_lines_at_exit && self.alone + self.bursts == 0;
-        is_only_at_exit || self.bursts > BURSTS_MAX * self.alone.max(1)
+        self.is_only_at_exit() || self.bursts > BURSTS_MAX * self.alone.max(1)
+    }
+
+    fn is_only_at_exit(self) -> bool {
+        self.has_lines_at_exit && self.alone + self.bursts == 0
     }
 
     /// When the program writes its lines. `flushed` is what its description says.
-    pub(crate) fn flushing(self, flushed: Option<bool>) -> Flushing {
+    pub(crate) fn flushing(self, flushed: Option<Flushed>) -> Flushing {
         match flushed {
             _ if self.shows_buffering() => Flushing::Buffered,
-            Some(true) => Flushing::Declared,
-            Some(false) => Flushing::Buffered,
+            Some(Flushed::AtOnce) => Flushing::Declared,
+            Some(Flushed::Within(_) | Flushed::Whenever) => Flushing::Buffered,
             None => Flushing::Undeclared,
         }
     }
 
+    /// How long the program holds a line back at most, in us, if it is said to write on a timer and may do so.
+    pub(crate) fn delay_us(self, flushed: Option<Flushed>) -> Option<u64> {
+        flushed?.delay_us().filter(|_| !self.is_only_at_exit())
+    }
+
     /// Whether a line of the program that is older than the time to settle must be in its log.
-    pub(crate) fn is_up_to_date(self, flushed: Option<bool>) -> bool {
+    pub(crate) fn is_up_to_date(self, flushed: Option<Flushed>) -> bool {
         let has_flushed = self.alone > 0 || self.has_stderr;
-        self.flushing(flushed) == Flushing::Declared || flushed != Some(false) && has_flushed
+        self.flushing(flushed) == Flushing::Declared
+            || self.delay_us(flushed).is_some()
+            || flushed != Some(Flushed::Whenever) && has_flushed
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Flushed;
     use temblor_checkers::logs::Flushing::{Buffered, Declared, Undeclared};
 
     use super::{Batch, Flushes, PatternKey, Piece};
@@ -136,15 +149,15 @@ mod tests {
             (flushes(&[&[Batch::AtExit]]), Buffered),
             (flushes(&[&[Batch::Alone, Batch::AtExit]]), Declared),
         ] {
-            assert_eq!(seen.flushing(Some(true)), expected, "{seen:?}");
+            assert_eq!(seen.flushing(Some(Flushed::AtOnce)), expected, "{seen:?}");
         }
     }
 
     #[test]
     fn single_lines_declare_nothing_and_overrule_nothing() {
         let seen = flushes(&[&[Batch::Alone; 9]]);
-        assert_eq!([seen.flushing(None), seen.flushing(Some(false))], [Undeclared, Buffered]);
-        assert_eq!([seen.is_up_to_date(None), seen.is_up_to_date(Some(false))], [true, false]);
+        assert_eq!([seen.flushing(None), seen.flushing(Some(Flushed::Whenever))], [Undeclared, Buffered]);
+        assert_eq!([seen.is_up_to_date(None), seen.is_up_to_date(Some(Flushed::Whenever))], [true, false]);
         assert!(!flushes(&[&[BURST]]).is_up_to_date(None));
     }
 

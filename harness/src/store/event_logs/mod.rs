@@ -275,6 +275,13 @@ impl EventLogs {
         self.summary.flushing.insert(node.name.clone(), flushing);
     }
 
+    /// Records what a node's description says about the lines that a kill may cut off.
+    pub(crate) fn set_excuses(&mut self, node: usize, delay_us: Option<u64>, acknowledges_first: Option<bool>) {
+        let name = &self.nodes[node].name;
+        self.summary.flush_delays_us.extend(delay_us.map(|us| (name.clone(), us)));
+        self.summary.acknowledges_first.extend(acknowledges_first.map(|is_so| (name.clone(), is_so)));
+    }
+
     /// Records how many threads were busy at the kill that is about to end a node's current segment.
     pub(crate) fn set_busy_threads(&mut self, node: usize, busy_threads: Option<u64>) {
         self.nodes[node].segments.last_mut().expect("a program starts before it is killed").busy_threads = busy_threads;

@@ -22,7 +22,7 @@ impl Example {
         let ids = ["ids-unique"];
         let usual = || [pause(), generate("ok", 1..3)].concat();
         match kind {
-            "clean" => Self::new(&ids, &[], [usual(), end(1)]),
+            "clean" => Self::new(&ids, &["pause"], [usual(), end(1)]),
             "never-started" => {
                 let value = json!({ "reason": "n1 exited during the start", "unstarted": true });
                 Self::new(&ids, &[], [vec![nemesis("info", "interrupted", value)]])
@@ -31,7 +31,11 @@ impl Example {
             "nothing-happened" => Self::new(&ids, &[], [pause(), end(1)]),
             "too-few-answers" => Self::new(&ids, &[], [generate("ok", 1..3), pause(), generate("fail", 3..23), end(1)]),
             "no-fault-had-effect" => Self::new(&ids, &[], [generate("ok", 1..3), end(1)]),
-            "no-effect" => Self::new(&ids, &["pause", "partition"], [usual(), end(1)]),
+            "no-effect" => {
+                let partition =
+                    ["invoke", "ok"].map(|kind| nemesis(kind, "partition", json!({ "id": 1, "class": "partition" })));
+                Self::new(&ids, &["pause"], [partition.to_vec(), generate("ok", 1..3), end(1)])
+            }
             "faults-missed-tests" => {
                 let partition =
                     ["invoke", "ok"].map(|kind| nemesis(kind, "partition", json!({ "id": 1, "class": "partition" })));
@@ -46,6 +50,15 @@ impl Example {
                 Self::new(&["counter-sums"], &[], [pause(), adds.concat(), heal(1), read, drained(json!({}))])
             }
             "no-events" => Self::new(&["ids-unique", "offsets-unique"], &[], [usual(), end(1)]),
+            "untested" => {
+                let claim = vec![(json!("n1"), "info", "leader", json!({ "term": 1 }))];
+                let header = json!({ "require": ["ids-unique", "one-leader-per-term"] });
+                Self::of_nodes(&["n1"], &ids, header, [usual(), claim, end(1)].concat())
+            }
+            "in-doubt" => {
+                let death = json!({ "process": "db", "line": "LockTimeout", "pattern": "LockTimeout" });
+                Self::new(&ids, &[], [usual(), vec![(json!("n1"), "info", "dead-thread", death)], end(1)])
+            }
             "cut-short" => Self::new(&ids, &[], [usual()]),
             "unresolved" => Self::new(&ids, &[], [usual(), heal(1), drained(json!({ "guess": "two ops may be one" }))]),
             "unknown" => Self::new(&["ids-unique", "linearizable"], &[], [usual(), end(1)]),

@@ -1,7 +1,7 @@
 //! Decides what a chain of exceptions shows: a programming error, a lost connection, or neither.
 
 use crate::store::crash_texts::Runtime;
-use crate::store::failure_kinds::FailureKind;
+use crate::store::failure_kinds::{FailureKind, is_connection_type};
 
 /// The exceptions of Python, Java, .NET and Node.js that correct code does not raise, whatever happens around it.
 const PROGRAMMING_ERRORS: [&str; 23] = [
@@ -104,6 +104,13 @@ pub(crate) enum Diagnosis<'a> {
 }
 
 impl Exception {
+    /// Whether only the end of its type's name suggests that this is about a connection.
+    pub(crate) fn is_unlisted_timeout(&self) -> bool {
+        let is_listed =
+            CONNECTION_EXCEPTIONS.iter().any(|name| self.text.contains(name)) || is_connection_type(self.type_name());
+        !is_listed && ["Timeout", "TimeoutError", "TimeoutException"].iter().any(|end| self.type_name().ends_with(end))
+    }
+
     pub(super) fn new(text: &str) -> Self {
         Self { text: text.trim_end().to_owned(), ..Self::default() }
     }

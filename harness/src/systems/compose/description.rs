@@ -28,7 +28,7 @@ patience = "1s"                           # how long the other nodes take to con
 /// When each test runs, relative to the faults, and the comment that explains a failure at that time.
 const TEST_TIMES: [(&str, &str); 3] = [
     ("before", "a failure here is a setup error"),
-    ("during", "the workload: failures are reported, and count only if they match fail-on"),
+    ("during", "the workload: a failure is a doubt, until `fail-on` or `may-fail` decides it"),
     ("after", "a failure here is a violation"),
 ];
 
@@ -89,7 +89,6 @@ pub(super) fn write_description(
          {}format = 1\n\
          about = \"{name}\"\n\
          nemesis = [{partition}\"kill\", \"pause\"]\n\
-         memory-safe = true   # an I/O error excuses no segfault or nil dereference\n\
          # survives = [\"power-failure\", \"clock\"]   # disk and clock faults that `--nemesis all` includes\n\
          {localhost}{tables}{MODEL}",
         notes.comments()
@@ -175,8 +174,7 @@ impl Writer<'_> {
 
     /// Writes a process of a role. `forbidden` makes a crash message in its log a violation.
     fn write_process(&mut self, role: &str, name: &str, container: &Container) {
-        let _ =
-            write!(self.text, "\n[[role.{role}.process]]\nname = \"{name}\"\n{container}forbidden = [\"<crashes>\"]\n");
+        let _ = write!(self.text, "\n[[role.{role}.process]]\nname = \"{name}\"\n{container}");
     }
 
     /// Writes a task as a preparation of `role`. If the two mount a volume at different paths, the task's mounts and

@@ -169,9 +169,8 @@ pub struct Description {
     /// The errors of a disk after which a restarted node has to serve again.
     #[serde(default)]
     pub(super) recovers_from: Vec<DiskError>,
-    /// Whether a memory error is a violation even after an I/O error.
-    #[serde(default)]
-    pub(super) memory_safe: bool,
+    /// Whether a memory error is a violation even after an I/O error. By default it is.
+    pub(super) memory_safe: Option<bool>,
     /// The lease of the system's locks.
     pub(super) lock: Option<Lock>,
     /// How soon a healthy majority of the nodes must serve requests.

@@ -1,8 +1,9 @@
 //! Matches log lines against the keys `forbidden` and `allowed` of a daemon or an adapter.
 //!
 //! The log reader passes each new line to [`Forbidden::match_line`], and each stack trace to
-//! [`Forbidden::match_trace`]. The usual crash messages of runtimes always match, but count as forbidden only if
-//! `forbidden` lists `<crashes>`.
+//! [`Forbidden::match_trace`]. The usual crash messages of runtimes always match, and are forbidden unless
+//! `allowed` lists `<crashes>`. An adapter is not the system under test, so its crash messages are only doubts, unless
+//! its `forbidden` lists `<crashes>`.
 
 use toml::Spanned;
 
@@ -13,7 +14,7 @@ use crate::store::crash_texts::{CRASH_TEXTS, Meaning, Runtime, found_in};
 use crate::store::logged_errors::LoggedError;
 use crate::store::stack_traces::{Diagnosis, EXCERPT_LINES, Heading, Trace, is_socket_error};
 
-/// The placeholder in `forbidden` that stands for the crashes in [`CRASH_TEXTS`].
+/// The placeholder that stands for the crashes in [`CRASH_TEXTS`].
 const CRASHES_PLACEHOLDER: &str = "<crashes>";
 /// How many characters of each line go to the history.
 const LINE_CHARS_MAX: usize = 300;
@@ -25,6 +26,9 @@ pub(crate) struct Forbidden {
     /// The texts that the description forbids. They take precedence over those of crashes.
     texts: Vec<String>,
     forbids_crashes: bool,
+    /// Whether `forbidden` and `allowed` list `<crashes>`.
+    lists_crashes: bool,
+    allows_crashes: bool,
     /// Texts that exempt a line from the rules.
     allowed: Vec<String>,
 }
@@ -38,14 +42,20 @@ pub(crate) struct ForbiddenMatch {
     pub text: String,
     /// The meaning of that text, if it is one that runtimes log.
     pub meaning: Option<Meaning>,
-    /// Whether the program's `forbidden` has `<crashes>`.
+    /// Whether the program's crash messages are forbidden.
     pub forbids_crashes: bool,
+    /// Whether the description allows them.
+    pub allows_crashes: bool,
     /// The line, and some that follow it.
     pub lines: Vec<String>,
     /// Whether the description forbids the text. Otherwise it only looks like a crash.
     pub is_forbidden: bool,
+    /// Whether the description lists neither the text nor `<crashes>`, so that only the default can forbid it.
+    pub is_implied: bool,
     /// Why the death of a thread is not a crash.
     pub excuse: Option<Excuse>,
+    /// The type of the exception that a thread has died of, if its trace shows that.
+    pub exception: Option<String>,
     /// The memory error that the line reports, if any.
     pub memory: Option<MemoryReport>,
 }
@@ -54,6 +64,8 @@ pub(crate) struct ForbiddenMatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excuse {
     LostConnection,
+    /// The exception is a timeout of an unknown kind. It may be about a connection, or about a lock.
+    Timeout,
     /// The stack trace is cut short, garbled or in a logger's own form, so it may be about a connection.
     UnreadableTrace,
 }
@@ -73,6 +85,16 @@ impl ForbiddenMatch {
         matches!(self.meaning, Some(Meaning::DeadThread(_)))
     }
 
+    /// Whether a thread has died, and neither the description nor its exception says whether that is a bug.
+    pub(crate) fn is_doubt(&self) -> bool {
+        let is_undecided = match self.excuse {
+            Some(Excuse::LostConnection) => false,
+            Some(Excuse::Timeout | Excuse::UnreadableTrace) => true,
+            None => !self.is_forbidden,
+        };
+        self.is_dead_thread() && is_undecided && !self.allows_crashes
+    }
+
     /// Whether the matched text is one of `<crashes>`.
     pub(crate) fn is_crash(&self) -> bool {
         matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread(_)))
@@ -88,10 +110,14 @@ impl Forbidden {
         placeholders: &Placeholders,
     ) -> Self {
         let listed = forbidden.iter().map(Spanned::get_ref).filter(|text| *text != CRASHES_PLACEHOLDER);
+        let lists_crashes = |texts: &[Spanned<String>]| texts.iter().any(|text| text.get_ref() == CRASHES_PLACEHOLDER);
+        let allows_crashes = lists_crashes(allowed);
         Self {
             process: process.to_owned(),
             texts: listed.map(|text| placeholders.fill(text)).collect(),
-            forbids_crashes: forbidden.iter().any(|text| text.get_ref() == CRASHES_PLACEHOLDER),
+            forbids_crashes: !allows_crashes && (process != ForbiddenMatch::ADAPTER || lists_crashes(forbidden)),
+            lists_crashes: lists_crashes(forbidden),
+            allows_crashes,
             allowed: allowed.iter().map(|text| placeholders.fill(text.get_ref())).collect(),
         }
     }
@@ -152,8 +178,11 @@ impl Forbidden {
             meaning,
             lines: excerpt.iter().map(|line| printable(line)).collect(),
             is_forbidden: forbidden_text.is_some() || self.forbids_crashes && meaning == Some(Meaning::Crash),
+            is_implied: forbidden_text.is_none() && !self.lists_crashes,
             forbids_crashes: self.forbids_crashes,
+            allows_crashes: self.allows_crashes,
             excuse: (is_panic && is_socket_error(&message.join(" "))).then_some(Excuse::LostConnection),
+            exception: None,
         })
     }
 
@@ -194,6 +223,7 @@ impl Forbidden {
     /// Matches the stack trace of a thread that has died of an exception. `heading` is the line that announces it.
     fn dead_thread(&self, heading: &Heading, trace: &Trace) -> Option<ForbiddenMatch> {
         let excuse = match trace.diagnosis() {
+            Some(Diagnosis::LostConnection(exception)) if exception.is_unlisted_timeout() => Some(Excuse::Timeout),
             Some(Diagnosis::LostConnection(_)) => Some(Excuse::LostConnection),
             // Early releases of Python 3.12 report it like a failed callback when a server cancels a handler.
             Some(Diagnosis::Other(exception))
@@ -226,8 +256,11 @@ impl Forbidden {
             meaning: Some(heading.known.meaning),
             lines: excerpt.iter().map(|line| printable(line)).collect(),
             is_forbidden: self.forbids_crashes,
+            is_implied: !self.lists_crashes,
             forbids_crashes: self.forbids_crashes,
+            allows_crashes: self.allows_crashes,
             excuse,
+            exception: trace.diagnosis().map(|diagnosis| diagnosis.exception().type_name().to_owned()),
         })
     }
 

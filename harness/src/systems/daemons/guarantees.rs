@@ -60,6 +60,11 @@ pub(super) struct Leadership {
 }
 
 impl Description {
+    /// The bound of `majority-serves`, in us.
+    pub(crate) fn serves_within_us(&self) -> Option<u64> {
+        self.majority.as_ref().map(|majority| majority.serves_within)
+    }
+
     /// The guarantees that the judge holds the system to, in any run.
     pub(crate) fn guarantees(&self) -> Guarantees {
         let is_claimed = |name: &str| self.survives.iter().any(|claim| claim.get_ref() == name);
@@ -82,8 +87,8 @@ impl Description {
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
 
         guarantees.leader_overlap_us = self.leadership.map(|leadership| leadership.overlap);
-        guarantees.memory_safe = self.memory_safe;
-        guarantees.serves_within_us = self.majority.as_ref().map(|majority| majority.serves_within);
+        guarantees.memory_safe = self.memory_safe.unwrap_or(true);
+        guarantees.serves_within_us = self.serves_within_us();
         guarantees.serves_despite = self.majority.iter().flat_map(|majority| majority.despite.clone()).collect();
         guarantees
     }

@@ -18,6 +18,7 @@ use super::mistakes::mistake_near;
 use super::placeholders::Placeholders;
 use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
+use crate::config::flushed::Flushed;
 use crate::store::event_logs::EventLogs;
 use crate::store::event_logs::files::Roles;
 use crate::store::event_logs::texts::{Naming, PatternKey};
@@ -104,8 +105,11 @@ pub struct Process {
     pub(super) works: Vec<String>,
     #[serde(default)]
     pub(super) subscribed: Vec<String>,
-    /// Whether the daemon writes each line at once: a send before it sends, and a delivery before it acknowledges.
-    pub(crate) flushed: Option<bool>,
+    /// When the daemon writes a line. At once means that it logs a send before it sends.
+    pub(crate) flushed: Option<Flushed>,
+    /// Whether the daemon acknowledges a message before it logs the delivery.
+    #[serde(rename = "acknowledges-first")]
+    pub(crate) acknowledges_first: Option<bool>,
     /// The command that publishes the message `{id}` to `{group}`, once the system has settled.
     #[serde(default)]
     pub(crate) probe: Vec<String>,
@@ -176,10 +180,13 @@ impl Process {
         self.log_file.is_some()
     }
 
-    /// Why `flushed` or `probe` can't work with the daemon's patterns: the key, and the reason.
+    /// Why `flushed`, `acknowledges-first` or `probe` can't work with the daemon's patterns: the key, and the reason.
     fn misused_key(&self, naming: Naming) -> Option<(&'static str, &'static str)> {
         if self.flushed.is_some() && self.texts().is_empty() {
             return Some(("flushed", "`flushed` is about the lines of events, but this process has no pattern"));
+        }
+        if self.acknowledges_first.is_some() && !self.has_pattern(PatternKey::Deliver) {
+            return Some(("acknowledges-first", "`acknowledges-first` belongs to a process with a `deliver` pattern"));
         }
 
         let why = if self.probe.is_empty() {

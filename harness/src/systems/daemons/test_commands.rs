@@ -66,6 +66,9 @@ pub(crate) struct Test {
     /// The test cases or messages whose failure is a violation even during the faults.
     #[serde(default)]
     pub(super) fail_on: Vec<String>,
+    /// The test cases or messages whose failure during the faults is harmless.
+    #[serde(default)]
+    pub(super) may_fail: Vec<String>,
     /// The kinds of background requests that the test can send.
     pub(super) kinds: Option<Vec<Spanned<String>>>,
     /// Whether it sends them only in a search, or when `--variant` names it.
@@ -152,6 +155,7 @@ pub(crate) struct TestLayout {
     /// The command with everything that affects it, as JSON. Tests with equal invocations run the same cases.
     pub invocation: String,
     pub fail_on: Vec<String>,
+    pub may_fail: Vec<String>,
     pub until_end: bool,
     pub is_unseen: bool,
     /// The kinds of background requests that the test sends in this run.
@@ -201,6 +205,7 @@ impl Test {
             copies: None,
             judges: Some(true),
             fail_on: Vec::new(),
+            may_fail: Vec::new(),
             kinds: None,
             opt_in: false,
             until_end: false,
@@ -240,6 +245,12 @@ impl Test {
         }
         if self.fail_on.iter().any(|text| text.trim().is_empty()) {
             return refused("has an empty string in `fail-on`");
+        }
+        if !self.may_fail.is_empty() && (!is_load || self.judges == Some(true)) {
+            return refused("can have `may-fail` only as load: with when = \"during\", and without `judges`");
+        }
+        if self.may_fail.iter().any(|text| text.trim().is_empty()) {
+            return refused("has an empty string in `may-fail`; \"*\" accepts every failure");
         }
         if self.judges == Some(false) && !is_load {
             return refused("can set `judges = false` only with when = \"during\"");
@@ -336,6 +347,7 @@ impl Description {
             ])
             .to_string(),
             fail_on: test.fail_on.clone(),
+            may_fail: test.may_fail.clone(),
             until_end: test.until_end,
             is_unseen: test.unseen,
             kinds: Vec::new(),

@@ -7,7 +7,6 @@
 use std::ops::Range;
 
 use super::delivery_order::{DeliveryOrder, SenderOrder, add_proven_order, logged_order, sender_order};
-use super::happens_before::HappensBefore;
 use super::receiver::{Bounds, FirstLine, LogCut, Receiver, Repeats};
 use super::{AssumedDeliveries, Context};
 use crate::header::Crashes;
@@ -34,8 +33,6 @@ pub(super) struct Constraints<'a> {
     as_logged: Bounds,
     with_repeats: Option<Bounds>,
     usual: Option<Bounds>,
-    /// By message: how many of the receiver's cuts probably came before it was sent.
-    likely_cuts_before_send: Vec<u32>,
 }
 
 impl RequiredOrders {
@@ -71,19 +68,13 @@ fn usual_order(promised_order: SenderOrder, context: &Context<'_>) -> Option<Del
 }
 
 impl<'a> Constraints<'a> {
-    pub(super) fn new(
-        context: &'a Context<'a>,
-        receiver: &'a Receiver,
-        orders: &RequiredOrders,
-        likely: &HappensBefore,
-    ) -> Self {
+    pub(super) fn new(context: &'a Context<'a>, receiver: &'a Receiver, orders: &RequiredOrders) -> Self {
         Self {
             context,
             receiver,
             as_logged: receiver.bounds_as_logged(&orders.as_logged),
             with_repeats: orders.proven.as_ref().map(|order| receiver.bounds_with_repeats(order)),
             usual: orders.usual.as_ref().map(|order| receiver.bounds_as_logged(order)),
-            likely_cuts_before_send: likely.cuts_before_send(receiver, context),
         }
     }
 
@@ -102,19 +93,14 @@ impl<'a> Constraints<'a> {
         self.receiver.possible_cuts(id, self.with_repeats.as_ref().unwrap_or(&self.as_logged))
     }
 
-    /// The last cut that explains a missing message without assuming redeliveries or unlikely send times.
-    pub(crate) fn last_plausible_cut(&self, id: Id) -> Option<LogCut> {
-        let possible = self.receiver.possible_cuts(id, &self.as_logged);
-        let first = possible.start.max(self.likely_cuts_before_send[id.at()] as usize);
-        let cuts = self.receiver.cuts.get(first..possible.end)?;
-        cuts.iter().copied().rfind(|cut| self.context.was_in_flight(id, *cut) || self.is_missing_right_at(id, *cut))
+    /// The cuts whose lost lines can hold a message without assuming redeliveries.
+    pub(crate) fn cuts_in_order(&self, id: Id) -> Range<usize> {
+        self.receiver.possible_cuts(id, &self.as_logged)
     }
 
-    /// Whether a message is missing right at a cut. Otherwise the node may just as well have dropped it later, or
-    /// stopped receiving.
-    fn is_missing_right_at(&self, id: Id, cut: LogCut) -> bool {
-        let was_next = self.usual.as_ref().is_none_or(|usual| usual.lower(id) <= cut.position);
-        was_next && (self.receiver.delivers_after(cut) || self.context.ledger.faulty(self.receiver.node))
+    /// Whether the receiver had logged a message before this cut that usually comes after this one.
+    pub(crate) fn is_overtaken_before(&self, id: Id, cut: LogCut) -> bool {
+        self.usual.as_ref().is_some_and(|usual| usual.upper(id) < cut.position)
     }
 
     /// For a line that is out of order: the first cut at which the message may have been delivered in order, so that

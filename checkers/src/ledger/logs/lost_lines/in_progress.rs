@@ -24,9 +24,12 @@ pub(super) fn assign(constraints: &Constraints<'_>, lost: &LostLines) -> BTreeMa
     };
 
     // A cut without a count is no kill that the run saw, but a rotated file, for example. It may have lost anything.
-    let threads =
-        receiver.cuts.iter().map(|cut| log.busy_threads_at_kill.get(&cut.at.index).copied().unwrap_or(u64::MAX));
-    let mut free_threads = Vec::from_iter(threads);
+    let threads = receiver.cuts.iter().map(|cut| log.busy_threads_at_kill.get(&cut.at.index).copied());
+    let logs_first = ledger.habits(receiver.node).acknowledges_first == Some(false);
+    let mut free_threads = Vec::from_iter(threads.map(|busy| match busy {
+        Some(_) if logs_first => 0,
+        busy => busy.unwrap_or(u64::MAX),
+    }));
 
     // Of workers that share a queue, only one needs an excuse for a message, and only if none has logged it.
     let is_in_progress_elsewhere = |id: Id| {

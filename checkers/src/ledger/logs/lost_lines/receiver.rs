@@ -89,11 +89,6 @@ impl Receiver {
         Self { node, first_lines, logged: in_earlier_incarnations, cuts, repeats, cuts_before_send: Vec::new() }
     }
 
-    /// Whether the node logged a new message after this cut.
-    pub(crate) fn delivers_after(&self, cut: LogCut) -> bool {
-        self.first_lines.last().is_some_and(|last| last.position > cut.position)
-    }
-
     /// The earliest position at which a logged message can have been delivered, if its line repeats a lost one.
     pub(crate) fn earliest_position(&self, first: FirstLine) -> u32 {
         let cut = self.cuts_before_send.get(first.id.at()).and_then(|count| self.cuts.get(*count as usize));

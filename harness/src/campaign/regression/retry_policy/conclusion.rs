@@ -37,13 +37,12 @@ impl RetryPolicy {
     fn first_unproven_plan(&self) -> Option<&SavedPlan> {
         self.saved_plans
             .iter()
-            .filter(|saved| saved.with_caveat == 0)
             .find(|saved| self.total_passes(saved) == 0 || saved.begun() > 0 && self.counted_passes(saved) == 0)
     }
 
-    /// Whether every saved plan has some pass that counts or has only a caveat, and at least one is from this search.
+    /// Whether every saved plan has some pass that counts, and at least one is from this search.
     pub(super) fn has_evidence(&self) -> bool {
-        let has_passed = |saved: &SavedPlan| self.counted_passes(saved) > 0 || saved.with_caveat > 0;
+        let has_passed = |saved: &SavedPlan| self.counted_passes(saved) > 0;
         self.first_unproven_plan().is_none() && self.saved_plans.iter().any(has_passed)
     }
 
@@ -211,18 +210,12 @@ impl RetryPolicy {
                 let new = counted(self.new_plans.begun, "new plan", "new plans");
                 format!("no run could have shown it: {why_unproven}; {new} proved nothing either{why}")
             }
-            _ => format!("it could not be checked: {why_unproven}"),
+            _ => format!("its runs were inconclusive: {why_unproven}"),
         }
     }
 
     /// Describes the passes so far and, unless the failure is fixed, what is still missing.
     fn passes_in_words(&self, result: RetryOutcome) -> String {
-        if result == RetryOutcome::NotSeen
-            && let Some(saved) = self.saved_plans.iter().find(|saved| saved.with_caveat > self.counted_passes(saved))
-        {
-            return format!("it passed in {}, but {}", counted(saved.passes(), "run", "runs"), saved.why_unproven);
-        }
-
         let regression = &self.regression;
         let passes = self.saved_plans.iter().map(|saved| self.total_passes(saved)).min().unwrap_or(0);
         let runs = counted(passes, "run", "runs");
@@ -236,9 +229,7 @@ impl RetryPolicy {
         }
 
         // What was tried besides the regression's own plan.
-        if let Some(saved) =
-            self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested + saved.with_caveat > 0)
-        {
+        if let Some(saved) = self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
             parts.push(format!(
                 "this rests on new plans, because the saved one proved nothing ({})",
                 saved.why_unproven

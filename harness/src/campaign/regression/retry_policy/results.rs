@@ -76,11 +76,8 @@ impl RetryPolicy {
 
         match result {
             TryResult::Returned(_) => {}
-            TryResult::Clean { similar, caveat, .. } => {
-                match caveat {
-                    None => saved.clean += 1,
-                    Some(_) => saved.with_caveat += 1,
-                }
+            TryResult::Clean { similar, .. } => {
+                saved.clean += 1;
                 if !has_neighbours {
                     saved.neighbours = saved.retargeted_tries(
                         saved_index,
@@ -106,11 +103,7 @@ impl RetryPolicy {
             }
         }
 
-        if let TryResult::Untested(why)
-        | TryResult::NoVerdict(why)
-        | TryResult::StepGone { why, .. }
-        | TryResult::Clean { caveat: Some(why), .. } = result
-        {
+        if let TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } = result {
             saved.why_unproven.clone_from(why);
         }
     }
@@ -144,11 +137,8 @@ impl RetryPolicy {
     fn count_new(&mut self, result: &TryResult) {
         self.new_plans.running -= 1;
         match result {
-            TryResult::Clean { caveat: None, .. } => self.new_plans.clean += 1,
-            TryResult::Untested(why)
-            | TryResult::NoVerdict(why)
-            | TryResult::StepGone { why, .. }
-            | TryResult::Clean { caveat: Some(why), .. } => {
+            TryResult::Clean { .. } => self.new_plans.clean += 1,
+            TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } => {
                 self.new_plans.why_unproven.clone_from(why);
             }
             TryResult::Hidden(other) => self.new_plans.why_unproven.clone_from(&other.sentence),

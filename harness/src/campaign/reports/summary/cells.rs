@@ -134,7 +134,7 @@ pub(super) fn without_run(
 }
 
 /// Whether the results of all shards are present. `shard.of` is their total number.
-fn has_all_shards(shards: &[Shard]) -> bool {
+pub(super) fn has_all_shards(shards: &[Shard]) -> bool {
     shards.first().is_some_and(|shard| shards.len() as u64 == shard.of)
 }
 

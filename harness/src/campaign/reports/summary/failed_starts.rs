@@ -50,9 +50,10 @@ pub(super) fn start_problems(all: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(
     for (system, all) in systems {
         match schedule.starts(&all, Shard::default()).problem() {
             Some(StartProblem::AllFailed) => {}
-            Some(problem) => problems.push((system, problem)),
+            Some(problem @ StartProblem::FailedInARow) => problems.push((system, problem)),
             // The system may fail to start for one of its workloads only, or on the machine of one shard.
-            None => {
+            problem => {
+                problems.extend(problem.map(|problem| (system.clone(), problem)));
                 let mut rows: BTreeMap<String, Vec<Runs<'_>>> = BTreeMap::new();
                 for runs in &all {
                     rows.entry(runs.line.place().0).or_default().push(*runs);

@@ -144,7 +144,7 @@ fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
         }
         Summary::new(&Outline::of(&definition), 1, &all.iter().cloned().collect(), &shards).exit
     };
-    assert_eq!([exit(4), exit(5)], [0, 4]);
+    assert_eq!([exit(0), exit(4), exit(5)], [0, 3, 4]);
 }
 
 #[test]

@@ -3,19 +3,21 @@
 //! `Summary::new` calls `decide` last. It reads the summary's counts, failures, regressions and matrix, and
 //! fills in its `reasons`. Each reason comes with an exit code, and the worst one counts.
 
+use super::cells::has_all_shards;
 use super::failed_starts::{Schedule, start_problems};
-use super::{CellSummary, Summary, UNTESTED, any_workload};
+use super::{CellSummary, Summary, any_workload};
 use crate::campaign::records::entries::Runs;
+use crate::campaign::records::identity::without_workload;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RetryOutcome;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::others;
-use crate::campaign::reports::coverage::{unevaluated, unexercised};
+use crate::campaign::reports::coverage::unevaluated;
 use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
-use crate::runner::engine::tally::{Objection, Tally, Tolerance};
+use crate::runner::engine::tally::{Objection, Tally};
 
 /// The most combinations to name.
 const NAMED_MAX: usize = 3;
@@ -61,7 +63,13 @@ impl Summary {
                 // Violations are reported above, and starts below, for each system.
                 Objection::Violations(_) | Objection::Starts(_) => continue,
                 Objection::NoRun if !self.failures.is_empty() => continue,
-                Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
+                Objection::NoRun | Objection::NothingTested | Objection::TooLittle | Objection::Untested { .. }
+                    if interrupted.is_some() =>
+                {
+                    continue;
+                }
+                // Another shard may test the promise.
+                Objection::Untested { .. } if !has_all_shards(schedule.shards) => continue,
                 Objection::NotExecuted(_) => first_reason(runs, Doubt::Harness),
                 Objection::NoVerdict(_) => first_reason(runs, Doubt::Unchecked),
                 Objection::TooManyLate(_) => first_reason(runs, Doubt::Host),
@@ -79,7 +87,7 @@ impl Summary {
             add_reason(Exit::Inconclusive, counted_runs(self.runs_with(RunMark::Missed), "missed a planted bug"));
         }
 
-        // Systems, cells, faults and promises that were not tested.
+        // Systems, cells, faults and assertions that were not tested.
         for (worse, reason) in self.failed_starts(runs, schedule) {
             add_reason(worse, reason);
         }
@@ -116,14 +124,11 @@ impl Summary {
         }
     }
 
-    /// The reasons for the cells, faults, assertions and promises that were not tested.
+    /// The reasons for the cells, faults and assertions that were not tested.
     fn coverage_gaps(&self, is_interrupted: bool) -> Vec<String> {
         let mut reasons = self.untested(is_interrupted);
         reasons.extend(self.faults_without_effect());
         reasons.extend(unevaluated(&self.matrix));
-        if self.matrix.iter().filter_map(|cell| cell.reached()).any(|reached| reached.fail_unexercised) {
-            reasons.extend(unexercised(&self.matrix));
-        }
         reasons
     }
 
@@ -154,19 +159,12 @@ impl Summary {
         let recorded = first_few(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
             .map(|systems| format!("the search of {systems} stopped before it had tested a fault{more_time}"));
 
-        let (untested, hardly_tested): (Vec<_>, Vec<_>) =
-            hardly_tested.into_iter().partition(|cell| cell.is_untested());
-        let reason = |class: &str, cells: Vec<&CellSummary>| {
-            let each = cells.iter().map(|cell| {
-                let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
-                format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
-            });
-            first_few(&Vec::from_iter(each)).map(|cells| format!("{class}: {cells}"))
-        };
-        [recorded, reason(UNTESTED, untested), reason(RunMark::HardlyTested.name(), hardly_tested)]
-            .into_iter()
-            .flatten()
-            .collect()
+        let each = hardly_tested.iter().map(|cell| {
+            let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
+            format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
+        });
+        let untested = first_few(&Vec::from_iter(each)).map(|cells| format!("untested: {cells}"));
+        recorded.into_iter().chain(untested).collect()
     }
 
     /// A reason for each named fault that had no effect in a whole search, under any workload of its system.
@@ -196,8 +194,10 @@ impl Summary {
 
 /// Counts the outcomes of the runs, and the attempts that were repeated on a late host.
 fn tally_of(runs: &[Runs<'_>]) -> Tally {
-    let mut tally = Tally::new(Tolerance::SEARCH);
-    runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
+    let mut tally = Tally::default();
+    for Runs { line, count } in runs {
+        tally.add_many(&without_workload(&line.system, &line.workload), &line.outcome(), &line.evidence(), *count);
+    }
     let repeated = runs.iter().flat_map(|runs| &runs.line.details).map(|details| &details.undecided);
     tally.late_attempts = repeated.map(|attempts| attempts.count(Doubt::Host)).fold(0, u64::saturating_add);
     tally

@@ -104,11 +104,7 @@ type Wanted<'a> = &'a dyn Fn(&QueuedItem<'_>) -> bool;
 /// The planner for a cell with a real system.
 pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     let mut setting = cell.system.setting(cell.nodes_of(0));
-    let mut wishes = cell.plan_options(0)?;
-    // `all` means only the faults that are possible on this host.
-    if cell.faults.iter().any(|name| name.starts_with("all")) {
-        leave_out_impossible(&mut setting);
-    }
+    let mut wishes = leave_out_impossible(&mut setting, &cell.plan_options(0)?);
     // The usual rate is one that a system keeps up for a whole run. Items have short bursts.
     if cell.search.as_ref().is_some_and(|search| search.varies_rate) {
         wishes.rate = wishes.rate.saturating_mul(2);

@@ -151,7 +151,6 @@ fn role_keys(position: usize, group: &Group, client: Client<'_>) -> String {
     if let Some(ports) = group.ports() {
         keys += &format!("{:<41} # {{port}} on each node\n", format!("ports = {ports:?}"));
     }
-    keys += "forbidden = [\"<crashes>\"]                 # strings that must not be logged\n";
     keys + if client == Client::Etcd && position == 0 {
         "leader = [\"became leader at term <term>\"]\n"
     } else {

@@ -66,7 +66,7 @@ fn tests(folder: &Path, test: &str) -> Result<String> {
     let variable_line = variable_line.map(|variable| format!("{variable}\n")).unwrap_or_default();
     let entries = [
         ("before", "a failure here is a setup error"),
-        ("during", "the workload: failures count only with `judges = true` or `fail-on`"),
+        ("during", "the workload: a failure is a doubt, until `fail-on` or `may-fail` decides it"),
         ("after", "a failure here is a violation"),
     ];
     let entry = |(when, comment)| {

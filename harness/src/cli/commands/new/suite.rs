@@ -106,9 +106,8 @@ fn role_keys(name: &str, is_first: bool, pattern: &str, servers: &SuiteServers) 
     };
     format!(
         "{table}{:<45} # the most servers at once\n\n[[{prefix}process]]\nname = \"{name}\"\nstarted-as = {}\n\
-         {data_folder:<45} # for disk faults\n{:<45} # strings that must not be logged\n{leader:<45} # what a new leader logs\n",
+         {data_folder:<45} # for disk faults\n{leader:<45} # what a new leader logs\n",
         format!("nodes = {}", servers.most),
         toml_strings(&[pattern.to_owned()]),
-        "forbidden = [\"<crashes>\"]",
     )
 }

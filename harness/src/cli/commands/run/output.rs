@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use temblor_checkers::verdict::Outcome;
+use temblor_checkers::tested::Tested;
 use temblor_workloads::lectures;
 use temblor_workloads::plan::Plan;
 
@@ -17,10 +17,10 @@ use crate::cli::commands::next::next;
 use crate::cli::commands::{answer, answer_json, note, scene};
 use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
-use crate::report::excused_losses;
 use crate::report::html::run::REPORT;
 use crate::report::verdict_json::DiagnosedVerdict;
 use crate::report::{messages, outages, roster, summary, violations};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::store::history::History;
 use crate::store::ranking::broken;
 use crate::systems::System;
@@ -79,7 +79,8 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         let history = History::open(folder.path()).ok();
         let nodes = history.as_ref().and_then(|history| roster::text(history, verdict).ok()).unwrap_or_default();
         let verdict = &summary::with_named_faults(verdict);
-        let setup = nodes + &messages::text(verdict);
+        let without_faults = note_on_no_faults(args, run.exit).map_or(String::new(), |line| format!("{line}\n"));
+        let setup = without_faults + &nodes + &messages::text(verdict);
         let summary = match detail {
             // If the first violation is an expected one, a brief summary would hide the new one.
             Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, &setup),
@@ -137,6 +138,12 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
     Ok(())
 }
 
+/// The line that keeps a check of the setup from passing for a test under faults.
+pub(super) fn note_on_no_faults(args: &RunArgs, exit: Exit) -> Option<&'static str> {
+    let has_no_faults = args.plan.is_none() && args.wishes.nemesis == ["none"];
+    (has_no_faults && exit == Exit::Clean).then_some("no faults were tested (see --nemesis)")
+}
+
 /// Explains an OK run of a system that is meant to fail, and suggests the next command if there is one.
 pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
     if run.exit != Exit::Clean {
@@ -153,8 +160,8 @@ pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
 /// Summarizes one run of a series in a line.
 pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> String {
     let verdict = record.verdict();
-    let text = match &verdict.outcome {
-        Outcome::Clean if excused_losses::of_run(verdict).is_none() => {
+    let text = match RunOutcome::of(verdict) {
+        RunOutcome::Ok => {
             let requests = verdict.counts.invoked;
             // `hits` counts the faults that had an effect.
             let faults = verdict.counts.hits.values().sum::<u64>();
@@ -164,7 +171,7 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
                 Some(tests) if requests == 0 && tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
                 _ => counted(requests, "request", "requests"),
             };
-            let result = if summary::is_tested(verdict) { "OK" } else { "OK, but untested" };
+            let result = if Tested::of(verdict).is_nothing_tested() { "untested" } else { "OK" };
             format!("{result}, {work}, {}", counted(faults, "fault", "faults"))
         }
         _ => summary::closing(verdict),

@@ -8,7 +8,6 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use temblor_checkers::verdict::Outcome;
 use temblor_workloads::plan::{Fault, Plan, TIME_MAX_US};
 use temblor_workloads::workloads::TESTS;
 
@@ -21,6 +20,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::relay::Relay;
 use crate::host::terminal::{is_interactive, note, show_run_events};
 use crate::report::html::{self, run::REPORT};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::execution::{block_on, die_of_panics, execute, open};
 use crate::runner::sources::generator;
 use crate::store::history::History;
@@ -47,10 +47,10 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
     let run = block_on(run_script(&args, &script, &interrupts))?;
 
     // A user who only looked around in a shell, without any recorded request, expects no verdict.
-    // `Outcome::Nothing` means that the run left nothing to judge.
     let verdict = run.record.verdict();
-    let has_started = !matches!(&verdict.outcome, Outcome::Nothing(_));
-    if is_shell(&script) && has_started && verdict.counts.invoked == 0 && run.exit == Exit::Inconclusive {
+    let has_started = !RunOutcome::of(verdict).never_started();
+    let is_open = matches!(run.exit, Exit::Inconclusive | Exit::Nothing);
+    if is_shell(&script) && has_started && verdict.counts.invoked == 0 && is_open {
         run.notes.iter().for_each(|text| note(text));
         note(&format!("files: {}", run.record.folder.path().display()));
         return Ok(Exit::Clean);
@@ -63,8 +63,13 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
 /// Translates the arguments to those of `temblor run`.
 fn run_args(args: &UpArgs) -> RunArgs {
     // Whatever else the user requires, the script has to pass and no node may crash.
-    let require =
-        args.require.clone().map(|names| [names, vec![TESTS_PASS.to_owned(), "survives".to_owned()]].concat());
+    let mut judge = JudgeArgs { require: args.require.clone(), ..JudgeArgs::default() };
+    if let Some(required) = &mut judge.require {
+        judge
+            .implied
+            .extend([TESTS_PASS, "survives"].map(str::to_owned).into_iter().filter(|name| !required.contains(name)));
+        required.extend(judge.implied.clone());
+    }
     RunArgs {
         system: SystemArgs { algorithm: args.system.clone(), over: args.variant.clone(), fanout: None, http: false },
         bug: None,
@@ -82,7 +87,7 @@ fn run_args(args: &UpArgs) -> RunArgs {
         runs: 1,
         keep_going: false,
         out: args.out.clone(),
-        judge: JudgeArgs { require, ..JudgeArgs::default() },
+        judge,
     }
 }
 

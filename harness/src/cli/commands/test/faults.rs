@@ -75,9 +75,11 @@ pub(super) fn report_none(run: &RunArgs, system: &System, exit: Exit) -> Result<
     };
     let line = match exit {
         _ if !is_fault_free => return Ok(()),
-        Exit::Clean => "OK, but no fault was injected (see --nemesis).",
+        // `temblor run` has said so.
+        Exit::Clean if run.plan.is_none() => return Ok(()),
+        Exit::Clean => "no faults were tested (see --nemesis)",
         Exit::Violation => "VIOLATION, though no fault was injected.",
-        _ => "No verdict, and no fault was injected.",
+        _ => "No fault was injected.",
     };
     if run.judge.json {
         note(line);

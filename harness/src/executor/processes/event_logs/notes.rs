@@ -4,6 +4,7 @@
 //! `deliver`. Teardown calls `notes_on_logs` once, after all logs have been read.
 
 use super::LogCollector;
+use crate::config::flushed::Flushed;
 use crate::executor::processes::Setup;
 use crate::store::event_logs::matches::Matches;
 
@@ -35,11 +36,14 @@ pub(in crate::executor::processes) fn notes_on_logs(
             }
         }
 
-        if daemon.flushed == Some(true) && flushes.shows_buffering() {
+        if daemon.flushed == Some(Flushed::AtOnce) && flushes.shows_buffering() {
             notes.push(format!(
                 "{} has `flushed = true`, but its lines came in batches, so it counts as buffered",
                 daemon.name
             ));
+        }
+        if matches!(daemon.flushed, Some(Flushed::Within(_))) && flushes.delay_us(daemon.flushed).is_none() {
+            notes.push(format!("{} wrote its lines only at its exit, so it counts as buffered", daemon.name));
         }
 
         notes.extend(notes_on_unmatched(match_stats, &log_files, collects_all_events));

@@ -50,37 +50,29 @@ pub(crate) struct Attempt {
     pub is_crowded_start: bool,
 }
 
-/// When a command repeats a run. Each one repeats a run that a limit of the host may have broken beside others.
+/// When a command repeats a run. Each one repeats a run that a limit of the host may have broken beside others, and
+/// none repeats a doubt, which that would bury.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     /// The concurrency of each repetition of a run that has no verdict because the host was late.
     late: &'static [Concurrency],
-    /// The concurrency of each repetition of a run that has no verdict for another reason.
-    unchecked: &'static [Concurrency],
     /// How often a run is repeated that temblor could not make, or that missed a planted bug.
     breakdowns: usize,
-    /// How often a run is repeated that was hardly tested or has no verdict, whatever the reason.
-    unproven: usize,
-    /// Whether `unproven` also applies to a run that had nothing to judge.
-    repeats_empty_runs: bool,
     /// How many plans a run may draw until one tests something.
     pub plans: u64,
 }
 
 impl Policy {
-    /// For a single run, an exploration, and the replays and retries of a failure, which count their own tries.
-    pub(crate) const ONCE: Self =
-        Self { late: &[], unchecked: &[], breakdowns: 0, unproven: 0, repeats_empty_runs: false, plans: 1 };
-    /// For `--runs N`. Only a run that is alone shows whether its own plan made the host late.
+    /// For an exploration, and the replays and retries of a failure, which count their own tries.
+    pub(crate) const ONCE: Self = Self { late: &[], breakdowns: 0, plans: 1 };
+    /// For `temblor run`. Only a run that is alone shows whether its own plan made the host late.
     pub(crate) const RUNS: Self = Self { late: &[Concurrency::Any, Concurrency::Alone], ..Self::ONCE };
     pub(crate) const CAMPAIGN: Self = Self { breakdowns: 2, plans: 3, ..Self::RUNS };
-    /// A search fills the host on purpose, so its load may explain any run without a verdict.
-    pub(crate) const SEARCH: Self =
-        Self { late: &[Concurrency::Alone], unchecked: &[Concurrency::Fewer], ..Self::CAMPAIGN };
+    /// A search fills the host on purpose, so a late run would be late again beside others.
+    pub(crate) const SEARCH: Self = Self { late: &[Concurrency::Alone], ..Self::CAMPAIGN };
     pub(crate) const SHRINK: Self = Self { late: &[Concurrency::Fewer, Concurrency::Alone], ..Self::ONCE };
-    /// Other tests may leave a `Check` no time, and machines may then be too slow to start at all.
-    pub(crate) const CHECK_ON_PROCESSES: Self = Self { unproven: 4, ..Self::ONCE };
-    pub(crate) const CHECK_ON_MACHINES: Self = Self { unproven: 2, repeats_empty_runs: true, ..Self::ONCE };
+    /// Other tests may leave a `Check` no time, and it can't stop them.
+    pub(crate) const CHECK: Self = Self { late: &[Concurrency::Any; 4], ..Self::ONCE };
 }
 
 impl Attempt {
@@ -136,14 +128,9 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
 
     // Otherwise the policy decides, by the reason and by the repetitions so far.
     let repeated = repetitions_like(last, earlier);
-    let is_empty = last.outcome.never_started() || last.outcome.gap().is_some_and(Gap::is_empty_run);
-    if repeated < policy.unproven && (policy.repeats_empty_runs || !is_empty) {
-        return Next::Repeat(Concurrency::Any);
-    }
     let concurrency = match last.outcome {
         _ if last.is_breakdown() => (repeated < policy.breakdowns).then_some(&Concurrency::Any),
-        RunOutcome::Untested { .. } if policy.plans > 1 => return Next::ReplacePlan,
-        RunOutcome::NoVerdict(Doubt::Unchecked) if !policy.unchecked.is_empty() => policy.unchecked.get(repeated),
+        RunOutcome::Untested(_) if policy.plans > 1 => return Next::ReplacePlan,
         RunOutcome::NoVerdict(Doubt::Unchecked) if last.is_late => policy.late.get(repeated),
         RunOutcome::NoVerdict(Doubt::Host) => policy.late.get(repeated),
         _ => None,

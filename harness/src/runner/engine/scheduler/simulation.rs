@@ -275,7 +275,7 @@ impl Campaign {
             3 => Attempt { was_host_busy: true, ..undecided(Doubt::NeverStarted) },
             4 => undecided(Doubt::Unchecked),
             5 => undecided(Doubt::Harness),
-            6 => Attempt::new(RunOutcome::untested(Gap::Everything)),
+            6 => Attempt::new(RunOutcome::Untested(Gap::Everything)),
             _ => Attempt::new(RunOutcome::Ok),
         };
         let took = if self.draw(30) == 0 { HANG_TIME } else { 1 + self.draw(LONGEST_RUN) };

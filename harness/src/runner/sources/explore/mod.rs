@@ -58,6 +58,8 @@ use plans::Lineage;
 use queue::{Task, WorkQueue};
 use recordings::FIRST_START_SIZES;
 pub(crate) use runs::FailureGroup;
+#[cfg(test)]
+pub(crate) use runs::outcome as outcome_of_state;
 use runs::{Finding, Run, StoreRunner};
 use shortcuts::{ReusedMachine, Shortcuts};
 use states::{CrashState, SHORTCUT_MS, START_MS};

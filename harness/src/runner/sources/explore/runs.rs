@@ -22,12 +22,11 @@ use super::Store;
 use crate::config::options::Executor;
 use crate::executor::processes::{Continuation, Recorded};
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome, reason};
 use crate::runner::engine::pool::Slot;
 use crate::runner::engine::scheduler::{Attempt, Policy, Request};
 use crate::runner::engine::settings::attempt;
 use crate::runner::engine::settings::{RunSettings, Runner};
-use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::{SplitViolations, sort};
 use crate::store::crashes::FIRST_START;
@@ -266,7 +265,7 @@ impl<'a> StoreRunner<'a> {
             RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, injected_error, run)),
             RunOutcome::Ok => Finding::Passed,
             _ if may_stay_down => Finding::Stopped,
-            RunOutcome::Untested { .. } => Finding::Untested,
+            RunOutcome::Untested(_) => Finding::Untested,
             RunOutcome::NoVerdict(doubt) => Finding::NoVerdict { doubt, why: reason(run.verdict()) },
         }
     }
@@ -322,9 +321,14 @@ fn is_proof((judged, witness): Violation<'_>, plan: &Plan) -> bool {
     }
 }
 
-/// What a run with this verdict counts as in an exploration.
-pub(super) fn outcome(verdict: &Verdict) -> RunOutcome {
-    Tolerance::EXPLORE.apply(RunOutcome::of(verdict))
+/// What the run of one crash state has proved. Its crash is a given, and an early state has little to keep, so it only
+/// has to show that the system comes back. The whole exploration has to test the promises.
+pub(crate) fn outcome(verdict: &Verdict) -> RunOutcome {
+    match RunOutcome::of(verdict) {
+        RunOutcome::Untested(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Ok,
+        RunOutcome::Untested(Gap::Everything) => RunOutcome::NoVerdict(Doubt::Unchecked),
+        outcome => outcome,
+    }
 }
 
 /// Whether the store has opened with wrong data, and no error of its own says why.

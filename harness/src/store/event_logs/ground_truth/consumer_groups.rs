@@ -73,7 +73,7 @@ fn a_consumer_group_is_red_if_and_only_if_it_skips_or_swaps() {
         let case = format!("{flushing:?} {handled:?} {verdict:?}\n{history}");
         match verdict.judgement {
             Judgement::Invalid => assert!(is_broken, "{case}"),
-            Judgement::Valid if verdict.unproven().is_none() => {
+            Judgement::Valid if verdict.exercised > 0 || verdict.reason.is_none() => {
                 assert!(!is_broken || flushing == Flushing::Buffered, "{case}")
             }
             _ => assert!(flushing != Flushing::Declared, "{case}"),

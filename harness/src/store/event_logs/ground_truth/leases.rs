@@ -123,7 +123,7 @@ fn a_correct_lease_is_never_red_and_a_clear_overlap_never_a_plain_ok() {
         let case = format!("{flushing:?} {verdict:?}\n{history}");
         match verdict.judgement {
             Judgement::Invalid => assert!(is_flawed, "{case}"),
-            Judgement::Valid if verdict.unproven().is_none() => assert!(!is_broken, "{case}"),
+            Judgement::Valid if verdict.exercised > 0 || verdict.reason.is_none() => assert!(!is_broken, "{case}"),
             _ => assert!(flushing != Flushing::Declared, "{case}"),
         }
         violations += usize::from(verdict.judgement == Judgement::Invalid);

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::{Strategy as _, any};
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
+use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Verdict};
 
 use self::defect::Defect;
@@ -87,7 +88,9 @@ impl Case {
 impl Results {
     fn count(&mut self, case: &Case) {
         self.cases += 1;
-        if case.judgement() == Judgement::Unknown {
+        // These logs declare nothing about their last lines, so each loss at a kill has to be a doubt.
+        let has_doubt = case.verdict.reasons.iter().any(|reason| matches!(reason, Reason::InDoubt { .. }));
+        if case.judgement() == Judgement::Unknown && !has_doubt {
             *self.inconclusive.entry(case.setup.source).or_default() += 1;
         }
     }

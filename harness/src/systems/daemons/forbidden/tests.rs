@@ -53,6 +53,7 @@ impl Findings {
             () if is_crash => "crash",
             () if !self.errors.is_empty() => "programming error",
             () if has(|hit| hit.excuse == Some(Excuse::UnreadableTrace)) => "unreadable",
+            () if has(|hit| hit.excuse == Some(Excuse::Timeout)) => "timeout",
             () if has(|hit| hit.excuse == Some(Excuse::LostConnection)) => "lost connection",
             () if has(|hit| hit.meaning == Some(Meaning::Note)) => "note",
             () => "harmless",

@@ -47,7 +47,7 @@ impl Tables {
             log_stderr,
             runs,
         } = args;
-        let JudgeArgs { require, fifo_gaps, availability_ppm, json: _ } = judge;
+        let JudgeArgs { require, fifo_gaps, availability_ppm, json: _, implied: _ } = judge;
         let SearchArgs {
             time: budget,
             fail_fast,

@@ -1,20 +1,9 @@
-//! What each command does with each kind of run. The manual's table of that is generated here.
+//! What each command does with each kind of run.
 
-use std::fmt::Write as _;
 use std::slice::from_ref;
 use std::time::Duration;
 
 use super::{Attempt, Class, Concurrency, Doubt, Gap, Limit, Next, Policy, RunOutcome, final_class, next};
-use crate::runner::engine::tally::{Tally, Tolerance};
-
-const MANUAL: &str = include_str!("../../../../../docs/verdicts.md");
-
-const COMMANDS: [(&str, Policy, Tolerance); 4] = [
-    ("`--runs`", Policy::RUNS, Tolerance::RUNS),
-    ("Campaign", Policy::CAMPAIGN, Tolerance::SEARCH),
-    ("Search", Policy::SEARCH, Tolerance::SEARCH),
-    ("`Check`", Policy::CHECK_ON_PROCESSES, Tolerance::CHECK),
-];
 
 fn undecided(doubt: Doubt) -> Attempt {
     Attempt::new(RunOutcome::NoVerdict(doubt))
@@ -34,62 +23,32 @@ fn course(policy: &Policy, attempt: &Attempt) -> (Vec<Next>, Vec<Attempt>) {
     }
 }
 
-fn steps_in_words(steps: &[Next]) -> &'static str {
-    use Concurrency::{Alone, Any, Fewer};
-    use Next::{Keep, Repeat, ReplacePlan};
-    match steps {
-        [Keep] => "",
-        [ReplacePlan] => "another plan; ",
-        [Repeat(Alone), Keep] => "repeated alone; ",
-        [Repeat(Fewer), Keep] => "repeated beside fewer runs; ",
-        [Repeat(Any), Repeat(Any), Keep] => "repeated twice; ",
-        [Repeat(Any), Repeat(Alone), Keep] => "repeated, then alone; ",
-        [Repeat(Any), Repeat(Any), Repeat(Any), Repeat(Any), Keep] => "repeated four times; ",
-        other => panic!("no words for {other:?}"),
-    }
-}
+const POLICIES: [Policy; 4] = [Policy::RUNS, Policy::CAMPAIGN, Policy::SEARCH, Policy::CHECK];
 
-/// The exit code of a hundred runs, if one, twenty or all of them have this outcome.
-fn exits_in_words(tolerance: Tolerance, outcome: &RunOutcome) -> String {
-    let exits = [1, 20, 100].map(|count| {
-        let mut tally = Tally::new(tolerance);
-        for run in 0..100 {
-            tally.add(if run % (100 / count) == 0 { outcome } else { &RunOutcome::Ok });
+#[test]
+fn no_command_repeats_a_doubt_or_a_failed_start() {
+    for policy in POLICIES {
+        for doubt in [Doubt::Unchecked, Doubt::NeverStarted, Doubt::CrashedAtStart] {
+            assert_eq!(course(&policy, &undecided(doubt)).0, [Next::Keep]);
         }
-        tally.exit().code()
-    });
-    format!("{} / {} / {}", exits[0], exits[1], exits[2])
+        let on_late_host = Attempt { is_late: true, is_final: true, ..undecided(Doubt::Unchecked) };
+        assert_eq!(course(&policy, &on_late_host).0, [Next::Keep]);
+    }
 }
 
 #[test]
-fn the_manual_has_the_table_of_policies_and_tolerances() {
-    let rows = [
-        ("Violation", Attempt::new(RunOutcome::Failed)),
-        ("Untested", Attempt::new(RunOutcome::untested(Gap::Promises))),
-        ("Hardly tested", Attempt::new(RunOutcome::untested(Gap::Answers))),
-        ("The host was late", undecided(Doubt::Host)),
-        ("The system failed to start", undecided(Doubt::NeverStarted)),
-        ("A node crashed at the start", undecided(Doubt::CrashedAtStart)),
-        ("temblor failed", undecided(Doubt::Harness)),
-        ("No verdict for another reason", undecided(Doubt::Unchecked)),
-    ];
-    let mut table = format!("| Run | {} |\n|{}\n", COMMANDS.map(|(name, ..)| name).join(" | "), " --- |".repeat(5));
-    for (name, attempt) in rows {
-        let cells = COMMANDS.map(|(command, policy, tolerance)| {
-            // `Check` ends at an error, and doesn't look into why a run has no verdict.
-            let attempt = match (command, &attempt.outcome) {
-                ("`Check`", RunOutcome::NoVerdict(Doubt::Harness)) => return "5 / 5 / 5".to_owned(),
-                ("`Check`", RunOutcome::NoVerdict(Doubt::Host)) => undecided(Doubt::Unchecked),
-                _ => attempt.clone(),
-            };
-            let attempt = Attempt::new(tolerance.apply(attempt.outcome.clone()));
-            let (steps, attempts) = course(&policy, &attempt);
-            let class = final_class(&policy, &attempts, Class::new(attempt.outcome, ""));
-            format!("{}{}", steps_in_words(&steps), exits_in_words(tolerance, &class.outcome))
-        });
-        writeln!(table, "| {name} | {} |", cells.join(" | ")).unwrap();
+fn a_plan_that_is_late_in_every_attempt_is_a_doubt() {
+    for policy in POLICIES {
+        let (steps, attempts) = course(&policy, &undecided(Doubt::Host));
+        let class = final_class(&policy, &attempts, Class::new(RunOutcome::NoVerdict(Doubt::Host), ""));
+        assert!(steps.len() > 1);
+        assert_eq!(class.outcome, RunOutcome::NoVerdict(Doubt::Unchecked));
     }
-    assert!(MANUAL.contains(&table), "docs/verdicts.md needs this table:\n{table}");
+}
+
+#[test]
+fn a_campaign_replaces_a_plan_that_tested_too_little() {
+    assert_eq!(course(&Policy::CAMPAIGN, &Attempt::new(RunOutcome::Untested(Gap::Answers))).0, [Next::ReplacePlan]);
 }
 
 #[test]
