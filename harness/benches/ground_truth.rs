@@ -1,4 +1,4 @@
-//! Compares verdicts on real processes with what really happened: `cargo bench --workspace --bench ground_truth [-- ROUNDS]`.
+//! Compares verdicts on real processes with what really happened: `cargo bench --workspace --bench ground_truth [-- ROUNDS [FIRST_SEED]]`.
 //!
 //! The stand-ins `tests/order/bus.py` and `ground_truth.py` run under generated kills, pauses and partitions. Each has one flaw or
 //! none, and records whether the flaw struck. A round runs each flaw once in each view. Logs are also checked as plain files.
@@ -13,7 +13,7 @@ mod figures;
 mod from_logs;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 use std::{env, fs, thread};
@@ -36,6 +36,8 @@ const STORE_VIEWS: [(&str, &[&str]); 4] = [
     ("replicas", &["none", "none", "none", "diverged", "diverged", "stuck", "stuck"]),
 ];
 const ODDITIES: [&str; 4] = ["none", "busy", "unsure", "slow"];
+/// Where the stand-ins keep what they share and what really happened. Each run of a command needs a folder of its own.
+const SHARED: &str = "{data}/..";
 const SECONDS: u64 = 8;
 /// The runs mostly wait.
 const JOBS: usize = 6;
@@ -46,32 +48,24 @@ struct Case {
     flaw: &'static str,
 }
 
-/// How many verdicts of each kind there were.
+/// How many commands ended with each exit code.
 #[derive(Default)]
-struct Verdicts {
-    ok: u32,
-    /// OK, but the verdict says that an excuse has decided it.
-    excused: u32,
-    violation: u32,
-    inconclusive: u32,
-}
+struct ExitCodes(BTreeMap<i32, u32>);
 
-impl Verdicts {
-    /// Counts a run with this exit code and output. Returns whether it is a plain OK.
-    fn count(&mut self, code: i32, output: &str) -> bool {
-        let is_excused = Vec::from_iter(output.split_whitespace()).join(" ").contains("not proven:");
-        match code {
-            0 if is_excused => self.excused += 1,
-            0 => self.ok += 1,
-            1 => self.violation += 1,
-            _ => self.inconclusive += 1,
-        }
-        code == 0 && !is_excused
+impl ExitCodes {
+    const COLUMNS: &str = "Exit code 0 | 1 | 3 | 4 |\n| --- | --- | --- | --- | --- | --- |";
+
+    fn count(&mut self, code: i32) {
+        *self.0.entry(code).or_default() += 1;
+    }
+
+    fn cells(&self) -> String {
+        [0, 1, 3, 4].map(|code| self.0.get(&code).unwrap_or(&0).to_string()).join(" | ")
     }
 }
 
-/// The verdicts by view, and by whether a flaw struck.
-type Table = BTreeMap<(&'static str, bool), Verdicts>;
+/// The exit codes by view, and by whether a flaw struck.
+type Table = BTreeMap<(&'static str, bool), ExitCodes>;
 
 fn main() {
     if env::args().any(|argument| argument == "diagnosis" || argument == "shrink") {
@@ -85,12 +79,14 @@ fn main() {
         return from_logs::blame::main();
     }
 
-    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
-    figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds}"));
+    let mut numbers = env::args().filter_map(|argument| argument.parse::<u64>().ok());
+    let rounds = numbers.next().unwrap_or(5);
+    let first_seed = numbers.next().unwrap_or(1);
+    figures::heading(&format!("cargo bench --workspace --bench ground_truth -- {rounds} {first_seed}"));
 
     let views = (0..rounds).flat_map(|_| VIEWS.map(|view| (view, &FLAWS[..])).into_iter().chain(STORE_VIEWS));
     let kinds = views.flat_map(|(view, flaws)| flaws.iter().map(move |flaw| (view, *flaw)));
-    let cases = Vec::from_iter((1..).zip(kinds).map(|(seed, (view, flaw))| Case { seed, view, flaw }));
+    let cases = Vec::from_iter((first_seed..).zip(kinds).map(|(seed, (view, flaw))| Case { seed, view, flaw }));
     let table = Mutex::new(Table::new());
     thread::scope(|scope| {
         for share in cases.chunks(cases.len().div_ceil(JOBS).max(1)) {
@@ -98,37 +94,37 @@ fn main() {
         }
     });
 
-    println!(
-        "| View | Truth | OK | OK, but not proven | Violation | Inconclusive |\n| --- | --- | --- | --- | --- | --- |"
-    );
-    for ((view, is_damaged), Verdicts { ok, excused, violation, inconclusive }) in table.into_inner().unwrap() {
+    println!("| View | Truth | {}", ExitCodes::COLUMNS);
+    for ((view, is_damaged), codes) in table.into_inner().unwrap() {
         let truth = if is_damaged { "damaged" } else { "correct" };
-        println!("| {view} | {truth} | {ok} | {excused} | {violation} | {inconclusive} |");
+        println!("| {view} | {truth} | {} |", codes.cells());
     }
 }
 
 impl Case {
-    /// Runs the case and counts its verdicts. Keeps its files if a verdict differs from the truth.
+    /// Runs the case and counts its exit codes. Keeps its files if one differs from the truth.
     fn measure(&self, table: &Mutex<Table>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let is_bus = VIEWS.contains(&self.view);
         let at = (10 + mix(self.seed, &[1]) % 100).to_string();
         fs::write(
             folder.path().join("system.toml"),
-            if is_bus { self.describe_bus(&at) } else { self.describe_store("{here}", &at) },
+            if is_bus { self.describe_bus(&at) } else { self.describe_store(&at) },
         )?;
 
         let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
-        let mut codes = vec![(self.view, temblor(&run, folder.path())?)];
+        let (code, _) = temblor(&run, folder.path())?;
+        let has_harm = |run: &Path| run.join("nodes/harm").exists();
+        let mut codes = vec![(self.view, code, runs_in(folder.path())?.iter().any(|run| has_harm(run)))];
         if is_bus && self.view != "adapter" {
             let logs = ["n1", "n2", "n3"].map(|node| format!("{node}=results/latest/nodes/{node}.bus.stdout.log"));
             let check = format!("check {} --texts-from system.toml --settled", logs.join(" "));
-            codes.push(("log files", temblor(&check, folder.path())?));
+            let (code, _) = temblor(&check, folder.path())?;
+            codes.push(("log files", code, has_harm(&folder.path().join("results/latest"))));
         }
 
-        let is_damaged = folder.path().join("harm").exists();
-        for (view, (code, output)) in codes {
-            table.lock().unwrap().entry((view, is_damaged)).or_default().count(code, &output);
+        for (view, code, is_damaged) in codes {
+            table.lock().unwrap().entry((view, is_damaged)).or_default().count(code);
             if code != i32::from(is_damaged) {
                 println!("{view}, flaw {}: exit code {code} in {}", self.flaw, folder.path().display());
                 folder.disable_cleanup(true);
@@ -137,7 +133,7 @@ impl Case {
         Ok(())
     }
 
-    fn describe_store(&self, folder: &str, at: &str) -> String {
+    fn describe_store(&self, at: &str) -> String {
         let Self { seed, view, flaw } = *self;
         let (workload, promises) = match view {
             "registers" => ("lin-kv", "'linearizable'"),
@@ -150,7 +146,7 @@ impl Case {
         format!(
             "format = 1\nabout = 'a stand-in'\nrate = 30\neach.peers = '{{address}}'\nmodel.settle = '3s'\n\
              model.patience = '500ms'\npromises.{workload} = [{promises}]\n{replicas}\n[adapter]\nasks = ['{workload}']\n\
-             command = ['{STORE}', '{folder}', '{{name}}', '{{others.peers}}', '{flaw}', '{at}', '{oddity}']\n"
+             command = ['{STORE}', '{SHARED}', '{{name}}', '{{others.peers}}', '{flaw}', '{at}', '{oddity}']\n"
         )
     }
 
@@ -164,7 +160,7 @@ impl Case {
 
         let restart = if replays { "replays" } else { "remembers" };
         let command = format!(
-            "command = ['{STAND_IN}', '{{here}}', '{{name}}', '{{peers}}', 'view={view}', 'restart={restart}', \
+            "command = ['{STAND_IN}', '{SHARED}', '{{name}}', '{{peers}}', 'view={view}', 'restart={restart}', \
              'seconds={SECONDS}', 'flaw={flaw}', 'at={at}']"
         );
         let program = if view == "adapter" {
@@ -178,6 +174,12 @@ impl Case {
         };
         format!("format = 1\nabout = 'a stand-in'\neach.peers = '{{address}}'\nmodel.settle = '3s'\n{program}\n")
     }
+}
+
+/// The runs that a command has made in this folder: that of its first plan, and those of any further ones.
+fn runs_in(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries: Vec<_> = fs::read_dir(folder.join("results"))?.collect::<Result<_, _>>()?;
+    Ok(entries.iter().map(|entry| entry.path()).filter(|run| !run.is_symlink() && run.join("nodes").exists()).collect())
 }
 
 fn command(program: &str, arguments: &str, folder: &Path) -> Command {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs real messaging clients under generated plans, and compares each verdict with what their logs show.
+"""Runs real messaging clients under generated plans, and compares each exit code with what their logs show.
 
     measure.py [PLANS [SUBJECT...]]
 
@@ -45,12 +45,12 @@ INSTALL = [
     "go build ack_first.go",
     "javac AckFirst.java",
 ]
-VERDICTS = ["OK", "OK, but not proven", "Violation", "No verdict"]
+EXIT_CODES = [0, 1, 3, 4]
 
 
 class Outcome(NamedTuple):
     has_lost: bool
-    verdict: str
+    exit_code: int
 
 
 def install() -> None:
@@ -62,34 +62,32 @@ def install() -> None:
 
 def has_lost(run: Path) -> bool:
     """Whether a confirmed message is in no receiver's log."""
-    text = "".join(log.read_text() for log in run.glob("*/nodes/*.stdout.log") if not log.parents[1].is_symlink())
+    text = "".join(log.read_text() for log in run.glob("nodes/*.stdout.log"))
     confirmed = re.findall(r"confirmed (\S+)", text)[:-IN_FLIGHT_MESSAGES]
     return not set(confirmed) <= set(re.findall(r"got (\S+)", text))
 
 
 def measure(subject: str, seed: int) -> Outcome:
-    run = FOLDER / "runs" / f"{subject}-{seed}"
-    shutil.rmtree(run, ignore_errors=True)
-    command = [str(TEMBLOR), "run", *SUBJECTS[subject].split(), "--seed", str(seed), "--out", str(run)]
+    out = FOLDER / "runs" / f"{subject}-{seed}"
+    shutil.rmtree(out, ignore_errors=True)
+    command = [str(TEMBLOR), "run", *SUBJECTS[subject].split(), "--seed", str(seed), "--out", str(out)]
     ended = subprocess.run(command, cwd=FOLDER, capture_output=True, text=True, check=False)
-    if ended.returncode == 2:
+    if ended.returncode not in EXIT_CODES:
         sys.exit(ended.stderr)
-    (run / "summary.txt").write_text(ended.stdout)
-
-    is_excused = "not proven:" in " ".join(ended.stdout.split())
-    verdicts = {0: "OK, but not proven" if is_excused else "OK", 1: "Violation"}
-    return Outcome(has_lost(run), verdicts.get(ended.returncode, "No verdict"))
+    (out / "summary.txt").write_text(ended.stdout)
+    return Outcome(any(has_lost(run) for run in out.iterdir()), ended.returncode)
 
 
 def main() -> None:
     plans = int(sys.argv[1]) if len(sys.argv) > 1 else 20
     install()
-    print(f"| Clients | Lost a message | {' | '.join(VERDICTS)} |\n{'| --- ' * (len(VERDICTS) + 2)}|")
+    codes = " | ".join(map(str, EXIT_CODES))
+    print(f"| Clients | Lost a message | Exit code {codes} |\n{'| --- ' * (len(EXIT_CODES) + 2)}|")
     for subject in sys.argv[2:] or SUBJECTS:
         with ThreadPoolExecutor(JOBS) as pool:
             counts = Counter(pool.map(measure, [subject] * plans, range(1, plans + 1)))
         for lost in sorted({outcome.has_lost for outcome in counts}):
-            cells = " | ".join(str(counts[Outcome(lost, verdict)]) for verdict in VERDICTS)
+            cells = " | ".join(str(counts[Outcome(lost, code)]) for code in EXIT_CODES)
             print(f"| {subject} | {'yes' if lost else 'no'} | {cells} |", flush=True)
 
 

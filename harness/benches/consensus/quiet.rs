@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use serde_json::{Value, json};
-use temblor::internal::{Executor, RunOutcome, Subject, Tolerance, Trials, varied};
+use temblor::internal::{Executor, RunOutcome, Subject, Trials, varied};
 use temblor_workloads::faults::class_of;
 
 /// Seeds for these figures, which nothing was tuned with.
@@ -42,7 +42,7 @@ impl Quiet {
         let plan = varied(trials.executor(), trials.system, seed).expect("a bundled algorithm has plans");
         let verdict = trials.run(&plan).expect("a drawn plan runs").verdict;
         let counts = &verdict.counts;
-        let outcome = Tolerance::RUNS.apply(RunOutcome::of(&verdict));
+        let outcome = RunOutcome::of(&verdict);
         if outcome == RunOutcome::Failed {
             self.alarms.push(seed);
         }
@@ -58,7 +58,7 @@ impl Quiet {
             return;
         }
 
-        if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_)) {
+        if matches!(outcome, RunOutcome::Untested(_) | RunOutcome::NoVerdict(_)) {
             self.unknown.push(seed);
         }
         self.runs += 1;

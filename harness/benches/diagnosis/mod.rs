@@ -211,8 +211,7 @@ impl Draw {
         let code_file = folder.join("exit-code");
         if !code_file.exists() {
             fs::create_dir_all(folder)?;
-            // Shrinking makes several runs at once, so each needs its own shared files.
-            fs::write(folder.join("system.toml"), self.case.describe_store("{data}/..", &self.at))?;
+            fs::write(folder.join("system.toml"), self.case.describe_store(&self.at))?;
             let seed = self.case.seed;
             let words = format!("run system.toml --nemesis kill,pause,partition --time-limit 12 --seed {seed}");
             fs::write(&code_file, temblor(&words, folder)?.0.to_string())?;

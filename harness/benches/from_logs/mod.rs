@@ -17,7 +17,7 @@ use anyhow::Result;
 use serde_json::Value;
 use temblor_workloads::chance::mix;
 
-use super::{JOBS, SECONDS, Verdicts, figures, temblor};
+use super::{ExitCodes, JOBS, SECONDS, SHARED, figures, runs_in, temblor};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/from_logs");
 /// The time that a demand should add to a correct run at most.
@@ -33,11 +33,12 @@ const SYSTEMS: [(&str, &[&str]); 7] = [
     ("chat", &["drops"]),
 ];
 const LEASE_PROMISES: &str = "'one-leader-at-a-time', 'all-follow-the-leader'";
-const LOGGINGS: [Logging; 6] = [
+const LOGGINGS: [Logging; 7] = [
     Logging { name: "flushed, declared", writes: "at-once", key: "flushed = true" },
     Logging { name: "flushed, no key", writes: "at-once", key: "" },
     Logging { name: "plain print, declared", writes: "print", key: "flushed = true" },
-    Logging { name: "on a timer, declared", writes: "timer", key: "flushed = false" },
+    Logging { name: "on a timer, declared", writes: "timer", key: "flushed = '400ms'" },
+    Logging { name: "on a timer, declared as buffered", writes: "timer", key: "flushed = false" },
     Logging { name: "in blocks, no key", writes: "blocks", key: "" },
     Logging { name: "in blocks, wrongly declared", writes: "blocks", key: "flushed = true" },
 ];
@@ -59,8 +60,8 @@ struct Case {
 
 #[derive(Default)]
 struct Results {
-    /// The verdicts by way of logging, and by whether a promise was broken.
-    verdicts: BTreeMap<(&'static str, bool), Verdicts>,
+    /// The exit codes by way of logging, and by whether a promise was broken.
+    codes: BTreeMap<(&'static str, bool), ExitCodes>,
     /// How long each demand of a correct run took, in seconds.
     demands_s: Vec<f64>,
 }
@@ -84,13 +85,11 @@ pub(crate) fn main() {
         }
     });
 
-    let Results { verdicts, mut demands_s } = results.into_inner().unwrap();
-    println!(
-        "\n| Logs | Truth | OK | OK, but not proven | Violation | No verdict |\n| --- | --- | --- | --- | --- | --- |"
-    );
-    for ((logging, is_broken), Verdicts { ok, excused, violation, inconclusive }) in verdicts {
+    let Results { codes, mut demands_s } = results.into_inner().unwrap();
+    println!("\n| Logs | Truth | {}", ExitCodes::COLUMNS);
+    for ((logging, is_broken), codes) in codes {
         let truth = if is_broken { "broken" } else { "correct" };
-        println!("| {logging} | {truth} | {ok} | {excused} | {violation} | {inconclusive} |");
+        println!("| {logging} | {truth} | {} |", codes.cells());
     }
     let slow = demands_s.iter().filter(|seconds| **seconds > SLOW_S).count();
     let count = demands_s.len();
@@ -106,22 +105,18 @@ impl Case {
         Self { seed, system, flaw, logging: LOGGINGS[pick(3, LOGGINGS.len())] }
     }
 
-    /// Runs the case and counts its verdict. Keeps its files if there is none, or if it is wrong.
+    /// Runs the case and counts its exit code. Keeps its files if that differs from the truth.
     fn measure(&self, results: &Mutex<Results>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let (code, output) = self.run(folder.path())?;
-
-        let mut truth = Command::new(self.program());
-        truth.args([
-            "truth".to_owned(),
-            format!("folder={}", folder.path().display()),
-            format!("mode={}", self.system),
-            format!("sends={}", self.sends()),
-        ]);
-        let is_broken = !truth.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success();
+        fs::write(folder.path().join("output.txt"), output)?;
+        let mut is_broken = false;
+        for run in runs_in(folder.path())? {
+            is_broken |= self.is_broken_in(&run)?;
+        }
 
         let mut results = results.lock().unwrap();
-        let is_plain_ok = results.verdicts.entry((self.logging.name, is_broken)).or_default().count(code, &output);
+        results.codes.entry((self.logging.name, is_broken)).or_default().count(code);
         if !is_broken {
             let seconds = demands_s(folder.path())?;
             if seconds > SLOW_S {
@@ -130,7 +125,7 @@ impl Case {
             }
             results.demands_s.push(seconds);
         }
-        if code > 1 || if is_broken { is_plain_ok } else { code == 1 } {
+        if code != i32::from(is_broken) {
             let Self { system, flaw, logging, .. } = self;
             let truth = if is_broken { "broken" } else { "correct" };
             println!(
@@ -141,6 +136,18 @@ impl Case {
             folder.disable_cleanup(true);
         }
         Ok(())
+    }
+
+    /// Whether the journal of a run shows a broken promise.
+    fn is_broken_in(&self, run: &Path) -> Result<bool> {
+        let mut truth = Command::new(self.program());
+        truth.args([
+            "truth".to_owned(),
+            format!("folder={}", run.join("nodes").display()),
+            format!("mode={}", self.system),
+            format!("sends={}", self.sends()),
+        ]);
+        Ok(!truth.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success())
     }
 
     /// Makes the run in this folder. Returns its exit code and its output.
@@ -173,7 +180,7 @@ impl Case {
         let others = if system == "chat" { "peers={peers}" } else { "server={server.first.address}" };
         format!(
             "[[role.{role}.process]]\nname = '{part}'\nenvironment.PYTHONDONTWRITEBYTECODE = '1'\n\
-             command = ['{}', '{part}', 'folder={{here}}', 'name={{name}}', '{others}', 'mode={system}', \
+             command = ['{}', '{part}', 'folder={SHARED}', 'name={{name}}', '{others}', 'mode={system}', \
              'flaw={flaw}', 'at={at}', 'writes={}', 'at-exit={at_exit}', 'sends={}']",
             self.program(),
             logging.writes,
