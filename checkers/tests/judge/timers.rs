@@ -50,7 +50,7 @@ fn the_delay_does_not_run_during_a_pause() {
 
 #[test]
 fn an_older_message_fits_while_it_may_be_waiting_for_its_turn() {
-    assert_eq!([5_000, 5_001].map(|kill_ms| lost(false, 0, kill_ms)), [Held, InDoubt]);
+    assert_eq!([3_000, 3_001].map(|kill_ms| lost(false, 0, kill_ms)), [Held, InDoubt]);
 }
 
 #[test]

@@ -60,14 +60,17 @@ impl<'a> Timer<'a> {
         let ledger = context.ledger;
         let (Some(times), Some(monitor)) = (&context.times, &ledger.logs.monitor) else { return Fit::Unlikely };
         let sent_ns = times.existed_by(id);
+        let delay_ns = ledger.habits(self.constraints.receiver.node).delay_ns.unwrap_or(0);
         let in_order = self.constraints.cuts_in_order(id);
 
         let mut best = Fit::Never;
         for index in self.constraints.possible_cuts(id) {
             let Window { cut, start_ns, calm_since_ns, was_delivering } = self.windows[index];
             let is_overtaken = self.constraints.is_overtaken_before(id, cut);
-            let is_overdue = sent_ns.max(calm_since_ns).saturating_add(monitor.settle_ns) < start_ns;
-            let was_waiting = !is_overtaken && (!is_overdue || was_delivering);
+            let waited_ns = start_ns.saturating_sub(sent_ns.max(calm_since_ns));
+            let is_overdue = waited_ns > monitor.settle_ns;
+            // A receiver that was idle for longer than the delay may as well have taken the message, and dropped it.
+            let was_waiting = !is_overtaken && (waited_ns <= delay_ns || was_delivering);
 
             // A cut that is no kill, such as a rotated file, may have lost lines of any age.
             let is_kill = ledger.logs.is_kill(self.constraints.receiver.node, cut.at.index);
