@@ -94,8 +94,12 @@ pub fn draw_for_needs(
         Need::AnyFault | Need::Restart | Need::FaultyNode => patience_us,
     };
     let for_us = met.iter().map(absence_us).max().unwrap_or(patience_us);
-    // A scene waits until a real system works. Other nodes need time for their first election.
-    let at_us = if setting.is_real() { patience_us } else { (2 * patience_us).max(options.length_us / 4) };
+    // The first election needs time. A scene waits until a real system works, but its logs may show no leader by then.
+    let at_us = match setting.is_real() {
+        true if role.leader => patience_us.saturating_mul(2 * nth),
+        true => patience_us,
+        false => (2 * patience_us).max(options.length_us / 4),
+    };
     let length_us = at_us.saturating_add(for_us).saturating_add(patience_us);
     let length_us = if setting.is_real() { length_us } else { length_us.max(options.length_us) };
 
