@@ -31,6 +31,13 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
     os.execvp(program if program.exists() else "temblor", ["temblor", "up", *shlex.split(system), "--", *again])
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int, config: pytest.Config) -> None:
+    """pytest succeeds if it skips every test, so an empty report has to tell temblor that none has passed."""
+    report = os.environ.get("TEMBLOR_JUNIT")
+    if config.getoption("--temblor") and report and exitstatus == 0 and not terminalreporter.stats.get("passed"):
+        Path(report).write_text("<testsuite/>")
+
+
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
     """The running cluster. Its faults are lifted after each test."""

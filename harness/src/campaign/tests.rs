@@ -222,7 +222,7 @@ fn of_runs(runs: &[(&str, &str)]) -> Summary {
 }
 
 #[test]
-fn nothing_ran_only_if_there_was_no_run() {
+fn a_campaign_without_a_tested_run_has_nothing_to_judge() {
     assert!(report::closing(&of_runs(&[])).starts_with("NOTHING TO JUDGE: 0"));
     let idle = of_runs(&[("idle", WHY); 4]);
     assert!(report::closing(&idle).starts_with("NOTHING TO JUDGE: 4 runs"));
@@ -231,7 +231,7 @@ fn nothing_ran_only_if_there_was_no_run() {
 
 #[test]
 fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
-    for (why, exit, closing) in [(WHY, 3, "INCONCLUSIVE: "), (NEVER_STARTED, 4, "NOTHING TO JUDGE in part of")] {
+    for (why, exit, closing) in [(WHY, 3, "INCONCLUSIVE: "), (NEVER_STARTED, 4, "NOTHING TO JUDGE: ")] {
         let summary = of_runs(&[("held", ""), ("undecided", why)]);
         assert_eq!(summary.exit, exit);
         for text in [report::text(&summary, Path::new("c")), step_summary(&summary, "")] {

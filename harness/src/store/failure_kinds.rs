@@ -40,7 +40,8 @@ const CONNECTION_WORDS: &str = "connectionrefused connectionreset connectionabor
     networkisunreachable hostunreachable timedout timeouterror timeoutexception i/otimeout deadlineexceeded unexpectedeof \
     unexpectedendoffile emptyreply isloadingthedataset systemisstartingup systemisshuttingdown serverhasgoneaway \
     driver:badconnection econnaborted transferclosedwith recvfailure couldn'tconnect errorsendingrequest systemisinrecoverymode \
-    useofclosednetworkconnection";
+    useofclosednetworkconnection connectionwaslost notcurrentlyconnected couldnotcreateconnection perhapsthebackenddied \
+    systemisnotyetacceptingconnections terminatingconnectiondueto";
 /// Words about a connection that the author of a test may use too, so that they only count in an exception.
 const CONNECTION_WORDS_IF_THROWN: &str = "closedconnection connectionwasclosed connectionislost connectionisbad connectionfailed connectiontimeout \
     connectionbroken connectionalreadyclosed terminatingconnection othersideclosed prematureclose streamremoved rst_stream \
@@ -120,7 +121,9 @@ impl FailureKind {
         let details = if first.ends_with(':') { lines.join("\n") } else { first.to_owned() };
         let status = grpc_status(&format!("{type_name}: {details}"));
         let is_thrown = !types.is_empty() || ["::unwrap()", "panic:", "Err("].iter().any(|sign| first.contains(sign));
-        let text = if is_thrown { normalized(&details) + &text } else { text };
+        // In a program's own words, a remark such as "(last error: connection refused)" is not the cause.
+        let text =
+            if is_thrown { normalized(&details) + &text } else { normalized(&(without_remarks(first) + type_name)) };
         match status {
             Some(status) if has_word(CONNECTION_STATUSES, &status) => Self::Connection,
             Some(status) if has_word(SERVER_STATUSES, &status) => Self::Error,
@@ -174,6 +177,16 @@ fn grpc_status(text: &str) -> Option<String> {
     marked.chain(numbered).filter_map(status).min().map(|(_, status)| status)
 }
 
+/// A text without its parts in parentheses.
+fn without_remarks(text: &str) -> String {
+    let mut depth = 0_u32;
+    let is_outside = |c: &char| {
+        depth = depth.saturating_add_signed(i32::from(*c == '(') - i32::from(*c == ')'));
+        depth == 0
+    };
+    text.chars().filter(is_outside).collect()
+}
+
 fn has_word(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
@@ -219,6 +232,9 @@ mod tests {
             ("terminated", "TypeError [Error]: terminated", Connection),
             ("Failed: charged twice after a connection reset", "", Assertion),
             ("a_test.go:9: charged twice after a closed connection", "", Assertion),
+            ("29 writes are gone (last error: Connection refused)", "", Assertion),
+            ("ERROR 2002 (HY000): Can't connect to server on 'n1' (111)", "", Connection),
+            ("Error: The connection was lost.", "", Connection),
             ("tarfile.ReadError: bad checksum", "", Error),
             ("the job was terminated", "", Assertion),
             ("Error: aborted twice", "", Error),

@@ -155,7 +155,9 @@ fn message_start<'l>(line: &'l str, before: &str) -> Option<&'l str> {
             let is_panic = before.contains(" panicked at ") && before.ends_with(':') || line.starts_with("panic: ");
             let line = line.trim_start_matches("cause: ");
             let is_from_go = line.split(' ').next()?.contains("_test.go:") && line.contains(": ");
-            (is_panic || exception_type(line).is_some() || is_from_go).then_some(line)
+            // pgbench ends with the same line for any error. Only a client says which.
+            let is_from_pgbench = line.starts_with("pgbench: error: client ");
+            (is_panic || exception_type(line).is_some() || is_from_go || is_from_pgbench).then_some(line)
         }
     }
 }
@@ -243,6 +245,16 @@ mod tests {
             (
                 "not ok 1\n  error: 'connect ECONNREFUSED'\n  stack: |-\n  run (a.js)\n# fail 1",
                 "connect ECONNREFUSED",
+                Connection,
+            ),
+            (
+                "pgbench: error: client 0 aborted: ERROR:  division by zero\npgbench: error: Run was aborted",
+                "pgbench: error: client 0 aborted: ERROR:  division by zero",
+                Error,
+            ),
+            (
+                "pgbench: error: client 1 aborted; perhaps the backend died\npgbench: error: Run was aborted",
+                "pgbench: error: client 1 aborted; perhaps the backend died",
                 Connection,
             ),
             ("--- FAIL: T\n  a_test.go:9: got 1\nFAIL\nexit status 1", "a_test.go:9: got 1", Error),

@@ -160,3 +160,29 @@ fn a_command_under_up_has_to_use_a_node() {
     assert_says(&temblor.run("up store.toml -- true").expect(4), "the command used no node");
     temblor.run("up store.toml -- bash use.sh").expect(0);
 }
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_hang_hides_no_case_that_has_failed() {
+    for (end, code) in [("FAILED", 3), ("PASSED", 0)] {
+        let hang = format!(r#"print("a.py::test_put {end}", flush=True) or time.sleep(600)"#);
+        let temblor = loaded(&hang, "limit = '4s'");
+        temblor.write_plan("store.toml --time-limit 2s", &kill_at(1_000_000));
+        let ended = temblor.run_in_time("run store.toml --plan plan.json", code);
+        assert_eq!(ended.out.contains("test_put"), code == 3, "{}", ended.out);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Module("pytest"), Need::Machines)]
+fn pytest_has_to_pass_a_test_that_uses_a_node() {
+    let connect = "socket.create_connection((os.environ['TEMBLOR_ADDRESS'], 7000)).recv(9)";
+    let python = concat!("PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/python python3");
+    for (body, code) in [(connect.to_owned(), 0), (format!("{connect}; pytest.skip()"), 3), ("pass".to_owned(), 4)] {
+        let temblor = loaded(LOST, "");
+        temblor.write("test_a.py", format!("import os, pytest, socket\ndef test_a(cluster): {body}\n"));
+        temblor
+            .shell(&format!("{python} -m pytest -p temblor.pytest_plugin --temblor store.toml test_a.py"))
+            .expect(code);
+    }
+}

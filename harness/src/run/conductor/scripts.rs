@@ -14,11 +14,13 @@ use crate::run::user_tests::execution::Origin;
 impl Conductor<'_> {
     /// Handles a line of a connection, which sends no other until it has the reply.
     pub(super) fn handle_script_line(&mut self, connection: u64, line: &[u8]) {
+        let response = self.with_scripts(|scripts, cx| scripts.handle_line(connection, line, cx));
+
         // Over this socket, a test can reach a server without sending packets. So from now on, a lack of packets does
         // not show that the user's tests never used the system.
-        self.user_tests.note_bypass();
-
-        let response = self.with_scripts(|scripts, cx| scripts.handle_line(connection, line, cx));
+        if self.scripts.is_in_use {
+            self.user_tests.note_bypass();
+        }
         self.respond(connection, response);
     }
 

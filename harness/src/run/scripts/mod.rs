@@ -107,6 +107,8 @@ pub(super) struct Scripts {
     validation: Option<(Setting, Plan)>,
     /// Whether the nodes have their own clocks, which faults can change.
     has_clocks: bool,
+    /// Whether anything but a heal was requested. pytest's fixture asks for that even after a test that did nothing.
+    pub is_in_use: bool,
     /// The scripted faults, by id.
     pub faults: BTreeMap<u32, Arc<Fault>>,
     /// The connections whose replies are pending.
@@ -170,6 +172,7 @@ impl Scripts {
         cx: &mut Context<'_>,
     ) -> Result<Response, String> {
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"))?;
+        self.is_in_use |= !matches!(request, Request::Heal {});
         self.handle_request(connection, request, cx)
     }
 

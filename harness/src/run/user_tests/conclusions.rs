@@ -12,6 +12,8 @@ use crate::run::outputs::Outputs;
 use crate::run::recorder::Type;
 use crate::run::scripts::Scripts;
 use crate::run::state::Run;
+use crate::store::case_lines::{CaseLines, LineEnd};
+use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Overlap, When};
 use crate::systems::daemons::{SHARED_LOCALHOST_HINT, names_localhost};
 
@@ -88,6 +90,9 @@ impl UserTests {
         } else if execution.is_suite {
             cx.suite.judge_execution(&mut execution, status, output, &mut self.executions.results, cx.run, cx.out)
         } else {
+            if execution.is_load() && status == CommandStatus::TimedOut && execution.junit.is_none() {
+                execution.junit = failures_before_timeout(output);
+            }
             let mut value = execution.value.take();
             (self.executions.results.decide(&execution, status, output, &mut value), value)
         };
@@ -222,6 +227,13 @@ impl UserTests {
         cx.out.recorder.nemesis(Type::Ok, "drained", &json!({}));
         cx.notices.push(Notice::RunOver);
     }
+}
+
+/// The cases that a runner has printed as failed. One that is stopped at its limit writes no report of them.
+fn failures_before_timeout(output: &str) -> Option<Junit> {
+    let mut cases = CaseLines::default().feed(format!("{output}\n").as_bytes());
+    cases.retain(|case| matches!(case.end, LineEnd::Failed(_)));
+    (!cases.is_empty()).then(|| Junit::of_lines(&cases, output))
 }
 
 /// The last `length` characters of a text.
