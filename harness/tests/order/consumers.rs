@@ -176,7 +176,7 @@ fn a_description_with_wrong_rules_is_refused() {
 fn a_message_may_die_with_the_only_node_that_had_it() {
     for (keys, code) in [("restart-forgets = true", 0), ("", 1)] {
         let temblor = Temblor::new();
-        let script = "if [ {number} = 1 ]; then echo sent a; echo got a; else sleep 0.7; echo got a; mkdir old && echo sent b && echo got b; fi";
+        let script = "if [ {number} = 1 ]; then echo sent a; echo got a; else sleep 0.2; echo got a; mkdir old && echo sent b && echo got b; fi";
         describe(
             &temblor,
             &format!(

@@ -28,13 +28,14 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
 
             let has_started = nodes.iter().any(|node| traffic.has_started(*node, period));
             let is_overdue = has_started && traffic.is_overdue(since_ns, period);
+            let has_had_settle = since_ns.saturating_add(traffic.monitor.settle_ns) <= period.times.end;
             if is_overdue && nodes.iter().any(|node| postponed.contains(*node, message.id)) {
                 period_findings.add_backlog(|| names(traffic, &nodes), period);
             } else if is_overdue {
                 let absences = nodes.iter().map(|node| absence(traffic, *node, message));
                 let best_excuse = absences.min().expect("there are nodes");
                 period_findings.add(best_excuse, traffic, period, || proof(traffic, &nodes, message, period));
-            } else if since_ns < period.settled_ns && nodes.iter().all(|node| idle.contains(node)) {
+            } else if has_had_settle && since_ns < period.settled_ns && nodes.iter().all(|node| idle.contains(node)) {
                 // The period proves no violation, but these nodes have not shown that they work.
                 let names = names(traffic, &nodes);
                 period_findings
