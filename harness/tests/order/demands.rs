@@ -343,17 +343,18 @@ fn visible_buffering_overrules_the_key_with_a_note() {
 fn a_failure_is_not_fixed_while_its_property_is_in_doubt() {
     let temblor = Temblor::new();
     let rewrite = |count: u32, lost: u32| {
-        let body = format!("echo sent $n; [ $n = {lost} ] || echo got $n; sleep 0.05");
-        temblor.write("app.sh", format!("for n in $(seq {count}); do {body}; done; exec sleep 99"));
+        let works = format!("echo confirmed $n; [ $n = {lost} ] || echo got $n");
+        let body = format!("echo sent $n; if [ $n -le {count} ]; then {works}; else echo gave up $n; fi; sleep 0.05");
+        temblor.write("app.sh", format!("for n in $(seq 999); do {body}; done; exec sleep 99"));
     };
-    peer(&temblor, "'sh', '{here}/app.sh'", FLUSHED);
+    peer(&temblor, "'sh', '{here}/app.sh'", &format!("{FLUSHED}\n{OUTCOMES}"));
     rewrite(999, 5);
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);
 
-    // The program falls silent before the end of the run.
+    // The program gives up all later sends.
     let verify = "regressions verify --close --new-plans 1";
-    rewrite(12, 0);
+    rewrite(6, 0);
     assert_says(&temblor.run(verify).expect(3), "its runs were inconclusive");
 
     rewrite(999, 0);

@@ -137,7 +137,13 @@ fn compare(arguments: &str, random: &mut TestRunner) -> BTreeSet<&'static str> {
     let mut found = BTreeSet::new();
     for lost in [(1..20_usize).new_tree(random).unwrap().current(), 0] {
         let form = Form::of(any::<[u8; 10]>().new_tree(random).unwrap().current());
-        let command = format!("{} {flags}", form.print(&temblor, &run.losing(lost)));
+        let events = run.losing(lost);
+        // Paxos delivers one message. Without it, the logs would get a `broadcast` pattern alone, which is refused.
+        let has = |key: &str| events.iter().any(|event| event.key == key);
+        if has("broadcast") && !has("deliver") {
+            continue;
+        }
+        let command = format!("{} {flags}", form.print(&temblor, &events));
         let checked = temblor.shell(&command);
         let about = format!("{arguments}, {lost} lines lost, {form:?}\n{command}\n{}", checked.err);
         found = run.violated(checked.verdicts().first().expect(&about));
