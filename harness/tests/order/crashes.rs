@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::files::write;
-use super::{HERE, assert_says, describe, property};
+use super::{HERE, assert_no_violation, assert_says, describe, property};
 use crate::command::{Ended, Temblor};
 use crate::runner::Need;
 
@@ -138,6 +138,10 @@ fn kill(node: &str, at_ms: u64, for_ms: u64) -> Value {
 
 /// Runs `bus.py` for five seconds, with these settings and further keys of its process and its plan.
 fn run_bus(settings: &str, keys: &str, plan: &Value, flags: &str, code: i32) -> Ended {
+    bus(settings, keys, plan).run_in_time(&format!("run my.toml --plan plan.json {flags}"), code)
+}
+
+fn bus(settings: &str, keys: &str, plan: &Value) -> Temblor {
     let temblor = Temblor::new();
     temblor.write(
         "my.toml",
@@ -148,7 +152,7 @@ fn run_bus(settings: &str, keys: &str, plan: &Value, flags: &str, code: i32) -> 
         ),
     );
     temblor.write_plan("my.toml --time-limit 5", plan);
-    temblor.run_in_time(&format!("run my.toml --plan plan.json {flags}"), code)
+    temblor
 }
 
 const SENDS: &str = "broadcast = ['broadcast <id>']";
@@ -164,9 +168,10 @@ fn an_early_kill_excuses_no_later_damage() {
 
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
-fn a_lost_buffer_is_a_doubt_but_no_violation() {
+fn a_lost_buffer_is_no_violation() {
     let all = "--require validity,agreement,no-duplication,no-creation,causal-order,gap-free-order";
-    run_bus("view=buffered", SENDS, &json!({ "faults": [kill("n2", 2_000, 500)] }), all, 3);
+    let temblor = bus("view=buffered", SENDS, &json!({ "faults": [kill("n2", 2_000, 500)] }));
+    assert_no_violation(&temblor.run(&format!("run my.toml --plan plan.json {all}")));
 }
 
 #[apply(trial!)]
@@ -237,5 +242,5 @@ fn flushed_logs_are_judged_before_a_left_out_node_returns() {
 
     // These deliveries come in batches, which on stdout would look like a buffer.
     assert_says(&run_bus("only-relay=n2 >&2", "", &plan, "--require agreement", 1), "but n3 never did");
-    run_bus("view=buffered", "", &plan, "--require agreement", 0);
+    assert_no_violation(&bus("view=buffered", "", &plan).run("run my.toml --plan plan.json --require agreement"));
 }

@@ -281,7 +281,9 @@ fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
     fault["fault"] = json!({ "shutdown": { "node": "n1" } });
     let keys = json!({ "faults": [fault], "faulty": ["n3"], "surroundings": { "faulty_return": true } });
     temblor.write_plan("my.toml --nodes 3 --time-limit 2", &keys);
-    assert_says(&temblor.run_in_time("run my.toml --plan plan.json", 3), "n1 buffers its log");
+    let ended = temblor.run("run my.toml --plan plan.json");
+    super::assert_no_violation(&ended);
+    assert_says(&ended, "n1 buffers its log");
 }
 
 #[apply(trial!)]

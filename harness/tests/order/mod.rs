@@ -96,6 +96,12 @@ fn describe(temblor: &Temblor, keys: &str) {
     );
 }
 
+/// For buffered logs, where chance decides whether anything is missing, and so whether there is a doubt.
+#[track_caller]
+fn assert_no_violation(ended: &Ended) {
+    assert!(matches!(ended.code, Some(0 | 3)), "{}{}", ended.out, ended.err);
+}
+
 fn verdict(temblor: &Temblor) -> Value {
     serde_json::from_str(&temblor.read("results/latest/verdict.json")).unwrap()
 }
