@@ -230,6 +230,16 @@ fn a_campaign_without_a_tested_run_has_nothing_to_judge() {
 }
 
 #[test]
+fn an_error_fails_a_campaign_but_hides_no_violation() {
+    for (mark, exit, outcome, word) in [("held", 5, "failed", "FAILED"), ("violation", 1, "violation", "VIOLATION")] {
+        let mut summary = summary(mark, true);
+        summary.add_error();
+        assert_eq!((summary.exit, summary.outcome.as_str()), (exit, outcome));
+        assert!(report::closing(&summary).starts_with(word));
+    }
+}
+
+#[test]
 fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
     for (why, exit, closing) in [(WHY, 3, "INCONCLUSIVE: "), (NEVER_STARTED, 4, "NOTHING TO JUDGE: ")] {
         let summary = of_runs(&[("held", ""), ("undecided", why)]);
