@@ -56,7 +56,9 @@ impl Timed {
 
         let promised = self.lines[0]["value"]["promises"].as_object().unwrap().keys().next().unwrap();
         let property = verdict.properties.into_iter().find(|property| property.property == *promised).unwrap();
-        assert!(property.witnesses.iter().all(|witness| witness.steps.len() > 1), "{property:?}");
+        // A crash is its own proof. Any other witness relates several events.
+        let steps_min = if promised == "survives" { 1 } else { 2 };
+        assert!(property.witnesses.iter().all(|witness| witness.steps.len() >= steps_min), "{property:?}");
         property
     }
 }

@@ -1,4 +1,4 @@
-//! What a kill excuses if the receiver's logger writes on a timer, on both sides of each bound.
+//! Bounds in time, on both sides: what a kill excuses if a logger writes on a timer, and when a crash message is fatal.
 
 use serde_json::json;
 use temblor_checkers::verdict::Status::{self, Held, InDoubt, Violated};
@@ -56,4 +56,16 @@ fn an_older_message_fits_while_it_may_be_waiting_for_its_turn() {
 #[test]
 fn a_message_is_lost_once_it_is_overtaken_and_overdue() {
     assert_eq!([5_000, 5_001].map(|kill_ms| lost(true, 0, kill_ms)), [InDoubt, Violated]);
+}
+
+#[test]
+fn an_exit_replaces_a_crash_message_as_the_witness_only_within_three_seconds() {
+    let shapes = [3_000, 3_001].map(|later_ms| {
+        let mut history = Timed::new("survives", &json!({}));
+        history.node(1, "forbidden-line", json!({ "lines": ["panic: torn"], "implied": true }));
+        history.now_ms += later_ms;
+        history.node(1, "exit", json!({ "status": "code 2" }));
+        history.judge().witnesses[0].shape.clone()
+    });
+    assert_eq!(shapes, ["exit", "forbidden-line"]);
 }
