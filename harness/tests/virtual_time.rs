@@ -70,7 +70,7 @@ impl Case {
     }
 }
 
-fn is_hardly_tested(reason: &Reason) -> bool {
+fn is_untested(reason: &Reason) -> bool {
     matches!(
         reason,
         Reason::TooFewAnswers { .. }
@@ -107,7 +107,7 @@ fn correct_algorithms_raise_no_alarm() {
             let verdict = check(|| Ok(&history[..]), &Options::default()).unwrap();
             let is_quiet = match verdict.outcome {
                 Outcome::Clean | Outcome::Nothing(_) => true,
-                Outcome::Inconclusive(_) => verdict.reasons.iter().all(is_hardly_tested),
+                Outcome::Inconclusive(_) => verdict.reasons.iter().all(is_untested),
                 Outcome::Violation => false,
             };
             assert!(is_quiet, "{} seed {seed}: {verdict:#?}", algorithm.name);

@@ -25,7 +25,7 @@ struct Quiet {
     /// Runs that count.
     runs: u64,
     /// Runs that don't count: they had too few broadcasts, senders or answers, or a fault class had no effect.
-    hardly_tested: u64,
+    untested: u64,
     operations: u64,
     deliveries: u64,
     /// Affected frames, by fault.
@@ -54,7 +54,7 @@ impl Quiet {
             || !plan.faults.iter().all(|fault| had_effect(class_of(&fault.fault)))
             || outcome.gap().is_some_and(|gap| !gap.is_empty_run())
         {
-            self.hardly_tested += 1;
+            self.untested += 1;
             return;
         }
 
@@ -106,7 +106,7 @@ pub(crate) fn on_processes(subject: Subject<'_>) -> Value {
 
 fn as_json(quiet: &Quiet, begun: Instant) -> Value {
     json!({
-        "runs": quiet.runs, "alarms": quiet.alarms, "unknown": quiet.unknown, "idle": quiet.hardly_tested,
+        "runs": quiet.runs, "alarms": quiet.alarms, "unknown": quiet.unknown, "idle": quiet.untested,
         "operations": quiet.operations, "deliveries": quiet.deliveries, "bites": quiet.hits,
         "seconds": begun.elapsed().as_secs(),
     })

@@ -66,7 +66,7 @@ fn a_canary_that_is_not_found_makes_a_clean_campaign_inconclusive() {
 }
 
 #[test]
-fn what_was_hardly_tested_is_not_green_and_says_why() {
+fn what_was_untested_is_not_green_and_says_why() {
     let idle = summary("idle", true);
     let folder = Path::new("c");
     expect![[r#"
@@ -251,7 +251,7 @@ fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
 }
 
 #[test]
-fn a_recording_is_not_hardly_tested() {
+fn a_recording_is_not_untested() {
     let (recording, held) = (("idle", RECORDING), ("held", ""));
     let clean = of_runs(&[recording, held, held]);
     assert_eq!(report::closing(&clean), "OK: 3 runs: 2 OK, 1 recorded without faults. Seed 7.");

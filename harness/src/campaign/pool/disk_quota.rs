@@ -167,7 +167,7 @@ impl Quota {
         let mut kinds = BTreeSet::new();
         let mut first = BTreeSet::new();
         for KeptRun { run, triages, .. } in self.kept.values() {
-            if matches!(run.mark, RunMark::Ok | RunMark::HardlyTested) {
+            if matches!(run.mark, RunMark::Ok | RunMark::Untested) {
                 continue;
             }
 

@@ -30,7 +30,7 @@ pub(super) struct SearchEvidence {
 impl SearchEvidence {
     pub(super) fn add(&mut self, line: &RunLine) {
         // A violation or a doubt already decides the result, but must not keep other promises from being tested.
-        if matches!(line.mark, RunMark::Ok | RunMark::HardlyTested) || line.is_expected() {
+        if matches!(line.mark, RunMark::Ok | RunMark::Untested) || line.is_expected() {
             self.tally.add(&line.outcome(), &line.evidence());
         }
     }
@@ -60,7 +60,7 @@ impl WorkerPool<'_> {
             let Some(result) = self.run_until_counted(line.number, &plan, None, request, slot)? else { break };
             let mut later = self.keep_or_remove_files(result, slot)?;
             match later.mark {
-                RunMark::HardlyTested if later.folder.is_none() => continue,
+                RunMark::Untested if later.folder.is_none() => continue,
                 RunMark::Ok => later.add_counts(&line),
                 _ => {}
             }

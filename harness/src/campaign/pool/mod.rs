@@ -489,7 +489,7 @@ pub(crate) fn run_bytes(definition: &Definition) -> Option<u64> {
 
 /// Whether to keep the files of a run: not if it was OK or hardly tested.
 fn is_kept(mark: RunMark) -> bool {
-    !matches!(mark, RunMark::Ok | RunMark::HardlyTested)
+    !matches!(mark, RunMark::Ok | RunMark::Untested)
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ impl PoolState {
     fn count_run(&mut self, cell_index: usize, line: &RunLine) {
         let took = Duration::from_millis(line.took_ms);
         let progress = &mut self.cell_progress[cell_index];
-        progress.has_tested |= line.mark != RunMark::HardlyTested;
+        progress.has_tested |= line.mark != RunMark::Untested;
         progress.shortest = Some(progress.shortest.map_or(took, |shortest| shortest.min(took)));
         let main_cell = self.main_cell(cell_index);
         self.cell_progress[main_cell].evidence.add(line);

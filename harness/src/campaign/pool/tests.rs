@@ -91,7 +91,7 @@ fn an_interrupted_pool_begins_no_run() {
 fn a_run_without_the_events_of_a_property_is_not_undecided() {
     let short = "systems = ['fifo-total']\nfaults = ['kill']\ntime-limit = '300ms'\nrate = 5";
     let runs = Campaign::new(short).work_alone(60);
-    assert!(runs.iter().all(|run| matches!(run.mark, RunMark::Ok | RunMark::HardlyTested) && run.folder.is_none()));
+    assert!(runs.iter().all(|run| matches!(run.mark, RunMark::Ok | RunMark::Untested) && run.folder.is_none()));
     assert!(runs.iter().filter(|run| run.mark == RunMark::Ok).count() > 50);
 }
 

@@ -63,8 +63,7 @@ impl RunLine {
     /// Whether no report needs the run itself: it has no files, and it was OK or hardly tested, or repeated a failure.
     pub(crate) fn is_countable(&self) -> bool {
         let is_explored = self.reached().is_some_and(|reached| reached.explored.is_some());
-        let is_plain =
-            matches!(self.mark, RunMark::Ok | RunMark::HardlyTested) || self.is_expected() || self.is_repeat();
+        let is_plain = matches!(self.mark, RunMark::Ok | RunMark::Untested) || self.is_expected() || self.is_repeat();
         is_plain && self.folder.is_none() && !is_explored
     }
 

@@ -36,7 +36,7 @@ impl RunLine {
 
     /// Whether the run is hardly tested or has no verdict.
     pub(crate) fn proves_nothing(&self) -> bool {
-        matches!(self.mark, RunMark::HardlyTested | RunMark::NoVerdict)
+        matches!(self.mark, RunMark::Untested | RunMark::NoVerdict)
     }
 
     /// Why the run proves nothing, if it does.
@@ -62,8 +62,8 @@ impl RunLine {
             RunMark::Violation if self.is_expected() => RunOutcome::Expected,
             RunMark::Violation => RunOutcome::Failed,
             RunMark::Ok | RunMark::Found | RunMark::Missed => RunOutcome::Ok,
-            RunMark::HardlyTested if self.is_partly_tested() => RunOutcome::Untested(Gap::Answers),
-            RunMark::HardlyTested => RunOutcome::Untested(Gap::Everything),
+            RunMark::Untested if self.is_partly_tested() => RunOutcome::Untested(Gap::Answers),
+            RunMark::Untested => RunOutcome::Untested(Gap::Everything),
             // A batch of an exploration stands for many states, and none of them may lack a verdict.
             RunMark::NoVerdict if self.reached().is_some_and(|reached| reached.explored.is_some()) => {
                 RunOutcome::NoVerdict(Doubt::Unchecked)
@@ -115,7 +115,7 @@ impl RunMark {
             RunOutcome::Ok => Self::Ok,
             RunOutcome::Failed | RunOutcome::Expected => Self::Violation,
             RunOutcome::Untested(Gap::PlantedBug) => Self::Missed,
-            RunOutcome::Untested(_) => Self::HardlyTested,
+            RunOutcome::Untested(_) => Self::Untested,
             RunOutcome::NoVerdict(Doubt::Harness) => Self::DidNotRun,
             RunOutcome::NoVerdict(_) => Self::NoVerdict,
         }

@@ -14,7 +14,7 @@ pub(crate) enum RunMark {
     Found,
     /// Hardly tested: almost nothing that could break a promise happened, or no fault took effect.
     #[serde(rename = "idle")]
-    HardlyTested,
+    Untested,
     /// No verdict: a promise could not be judged.
     #[serde(rename = "undecided")]
     NoVerdict,
@@ -33,7 +33,7 @@ impl RunMark {
         match self {
             RunMark::Ok => "held",
             RunMark::Found => "found",
-            RunMark::HardlyTested => "hardly tested",
+            RunMark::Untested => "hardly tested",
             RunMark::NoVerdict => "undecided",
             RunMark::Missed => "not found",
             RunMark::DidNotRun => "did not run",
@@ -45,7 +45,7 @@ impl RunMark {
     pub(crate) fn label(self) -> &'static str {
         match self {
             RunMark::Ok => "OK",
-            RunMark::HardlyTested => "untested",
+            RunMark::Untested => "untested",
             RunMark::NoVerdict => "inconclusive",
             mark => mark.name(),
         }
@@ -64,7 +64,7 @@ impl RunMark {
 /// counts.
 pub(crate) fn combine(one: RunMark, other: RunMark) -> RunMark {
     match (one, other) {
-        (RunMark::HardlyTested, RunMark::Ok) | (RunMark::Ok, RunMark::HardlyTested) => RunMark::Ok,
+        (RunMark::Untested, RunMark::Ok) | (RunMark::Ok, RunMark::Untested) => RunMark::Ok,
         (one, other) => one.max(other),
     }
 }

@@ -107,7 +107,7 @@ struct SavedPlan {
     /// Those that gave no verdict on this failure.
     no_verdict: u32,
     /// Why its latest try proved nothing.
-    why_unproven: String,
+    why_inconclusive: String,
     /// The tries at other steps, once its own counts as gone.
     other_steps: Option<RetargetedTries>,
     /// The tries at the neighbouring occurrences of its step, as long as that is not gone.
@@ -132,7 +132,7 @@ struct NewPlans {
     running: u32,
     clean: u32,
     /// Why the latest new plan proved nothing.
-    why_unproven: String,
+    why_inconclusive: String,
     /// Why no more plans can be drawn.
     error: Option<String>,
 }
@@ -303,7 +303,7 @@ impl RetryPolicy {
             untested: 0,
             step_gone: 0,
             no_verdict: 0,
-            why_unproven: String::new(),
+            why_inconclusive: String::new(),
             other_steps: None,
             neighbours: RetargetedTries::default(),
         };

@@ -63,7 +63,7 @@ fn case_of_cell(cell: &CellSummary) -> Case {
     let problem = match cell.mark {
         RunMark::Ok | RunMark::Found => None,
         RunMark::Violation => Some(Problem::Failure),
-        RunMark::NoVerdict | RunMark::DidNotRun | RunMark::HardlyTested | RunMark::Missed => Some(Problem::Error),
+        RunMark::NoVerdict | RunMark::DidNotRun | RunMark::Untested | RunMark::Missed => Some(Problem::Error),
     };
     let text = match cell.mark {
         RunMark::Violation => cell.result(),

@@ -156,7 +156,7 @@ impl CellSummary {
 
         let matching = match self.mark {
             // The runs of a hardly tested cell may be listed under other results, such as a failed start.
-            RunMark::HardlyTested => all,
+            RunMark::Untested => all,
             RunMark::Ok | RunMark::Found => {
                 self.count(RunMark::Ok.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
             }
@@ -335,7 +335,7 @@ fn result_in_words(result: &str) -> &str {
         RECORDED => "recorded without faults",
         _ if result == RunMark::Ok.name() => RunMark::Ok.label(),
         _ if result == RunMark::NoVerdict.name() => RunMark::NoVerdict.label(),
-        _ if result == RunMark::HardlyTested.name() => RunMark::HardlyTested.label(),
+        _ if result == RunMark::Untested.name() => RunMark::Untested.label(),
         _ if result == RunMark::Found.name() => "found the planted bug",
         _ if result == RunMark::Missed.name() => "missed the planted bug",
         _ => result,

@@ -271,7 +271,7 @@ impl SearchReport {
                 let tries = item.episodes.unwrap_or(1) as u64;
                 self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
             }
-            if run.mark != RunMark::HardlyTested {
+            if run.mark != RunMark::Untested {
                 self.workloads_not_run.retain(|name| *name != run.workload);
             }
         }

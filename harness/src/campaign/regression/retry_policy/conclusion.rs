@@ -34,7 +34,7 @@ impl RetryPolicy {
 
     /// The first saved plan that still needs a try that could show the failure. One that had no turn now may have had
     /// it in an earlier search.
-    fn first_unproven_plan(&self) -> Option<&SavedPlan> {
+    fn first_inconclusive_plan(&self) -> Option<&SavedPlan> {
         self.saved_plans
             .iter()
             .find(|saved| self.total_passes(saved) == 0 || saved.begun() > 0 && self.counted_passes(saved) == 0)
@@ -43,7 +43,7 @@ impl RetryPolicy {
     /// Whether every saved plan has some pass that counts, and at least one is from this search.
     pub(super) fn has_evidence(&self) -> bool {
         let has_passed = |saved: &SavedPlan| self.counted_passes(saved) > 0;
-        self.first_unproven_plan().is_none() && self.saved_plans.iter().any(has_passed)
+        self.first_inconclusive_plan().is_none() && self.saved_plans.iter().any(has_passed)
     }
 
     /// Whether some passes were not clean, and too few new plans have made up for that.
@@ -53,7 +53,7 @@ impl RetryPolicy {
     }
 
     /// How many plans that are out of scope still lack the passes for a fix.
-    fn skipped_unproven(&self) -> usize {
+    fn skipped_inconclusive(&self) -> usize {
         let passes = |key: &String| self.earlier_state.clean_tries.get(key).copied().unwrap_or(0);
         self.skipped.iter().filter(|key| passes(key) < self.passes_needed()).count()
     }
@@ -113,7 +113,12 @@ impl RetryPolicy {
         let has_new_plans = u64::from(self.new_plans.begun - self.new_plans.running) >= self.effort.new_plans;
         let has_neighbours =
             self.saved_plans.iter().all(|saved| saved.other_steps.is_some() || saved.neighbours.open == 0);
-        if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() && self.skipped_unproven() == 0 {
+        if has_passed
+            && has_new_plans
+            && has_neighbours
+            && !self.lacks_substitutes()
+            && self.skipped_inconclusive() == 0
+        {
             RetryOutcome::Fixed
         } else {
             RetryOutcome::NotSeen
@@ -177,7 +182,7 @@ impl RetryPolicy {
                 format!("the saved plan passes, but with {fault}: ")
             }
             Purpose::MovedFault { saved, fault, .. } => {
-                format!("{}, but with {fault}: ", self.saved_plans[*saved].why_unproven)
+                format!("{}, but with {fault}: ", self.saved_plans[*saved].why_inconclusive)
             }
             Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
             Purpose::WithoutFaults => String::new(),
@@ -188,9 +193,9 @@ impl RetryPolicy {
 
     /// Describes why the failure counts as fixed or not seen, or why nothing can be said.
     fn absence_in_words(&self, result: RetryOutcome) -> String {
-        let why_unproven = self.first_unproven_plan().map_or(String::new(), |saved| match &saved.file {
-            Some(file) if !saved.why_unproven.is_empty() => format!("in {file}, {}", saved.why_unproven),
-            _ => saved.why_unproven.clone(),
+        let why_inconclusive = self.first_inconclusive_plan().map_or(String::new(), |saved| match &saved.file {
+            Some(file) if !saved.why_inconclusive.is_empty() => format!("in {file}, {}", saved.why_inconclusive),
+            _ => saved.why_inconclusive.clone(),
         });
         match (result, &self.unusable, &self.new_plans.error) {
             _ if self.was_cut => "a run of its plan was stopped before it had a verdict".to_owned(),
@@ -199,18 +204,18 @@ impl RetryPolicy {
             (RetryOutcome::Fixed | RetryOutcome::NotSeen, ..) => self.passes_in_words(result),
             (_, Some(why), _) => why.clone(),
             (_, _, Some(why)) => format!("the saved plan passes, but new plans did not run: {why}"),
-            (RetryOutcome::Untried, ..) if why_unproven.is_empty() => "time ran out".to_owned(),
-            (RetryOutcome::Untried, ..) => format!("{why_unproven}, and time ran out for other plans"),
+            (RetryOutcome::Untried, ..) if why_inconclusive.is_empty() => "time ran out".to_owned(),
+            (RetryOutcome::Untried, ..) => format!("{why_inconclusive}, and time ran out for other plans"),
             _ if self.new_plans.begun > 0 && self.new_plans.clean == 0 => {
-                let why = if self.new_plans.why_unproven == why_unproven {
+                let why = if self.new_plans.why_inconclusive == why_inconclusive {
                     String::new()
                 } else {
-                    format!(": {}", self.new_plans.why_unproven)
+                    format!(": {}", self.new_plans.why_inconclusive)
                 };
                 let new = counted(self.new_plans.begun, "new plan", "new plans");
-                format!("no run could have shown it: {why_unproven}; {new} proved nothing either{why}")
+                format!("no run could have shown it: {why_inconclusive}; {new} proved nothing either{why}")
             }
-            _ => format!("its runs were inconclusive: {why_unproven}"),
+            _ => format!("its runs were inconclusive: {why_inconclusive}"),
         }
     }
 
@@ -232,7 +237,7 @@ impl RetryPolicy {
         if let Some(saved) = self.saved_plans.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
             parts.push(format!(
                 "this rests on new plans, because the saved one proved nothing ({})",
-                saved.why_unproven
+                saved.why_inconclusive
             ));
         }
         if self.saved_plans.len() > 1 {
@@ -245,10 +250,10 @@ impl RetryPolicy {
             self.saved_plans.iter().find_map(|saved| Some((saved, saved.other_steps.as_ref()?)))
         {
             parts.push(match steps.count {
-                0 => format!("{}, and no such step is left", saved.why_unproven),
+                0 => format!("{}, and no such step is left", saved.why_inconclusive),
                 count => format!(
                     "{}, so it was tried at {}",
-                    saved.why_unproven,
+                    saved.why_inconclusive,
                     counted(count, "other step", "other steps")
                 ),
             });
@@ -268,8 +273,8 @@ impl RetryPolicy {
         }
 
         // What is missing for a fix.
-        if result == RetryOutcome::NotSeen && self.skipped_unproven() > 0 {
-            let plans = counted(self.skipped_unproven(), "saved plan needs", "saved plans need");
+        if result == RetryOutcome::NotSeen && self.skipped_inconclusive() > 0 {
+            let plans = counted(self.skipped_inconclusive(), "saved plan needs", "saved plans need");
             parts.push(format!("{plans} other faults or options; `temblor regressions verify` runs all"));
         } else if result == RetryOutcome::NotSeen && passes < self.passes_needed() {
             parts.push(format!("{} runs would show whether it is fixed", self.passes_needed()));

@@ -104,7 +104,7 @@ impl RetryPolicy {
         }
 
         if let TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } = result {
-            saved.why_unproven.clone_from(why);
+            saved.why_inconclusive.clone_from(why);
         }
     }
 
@@ -123,7 +123,7 @@ impl RetryPolicy {
                 *no_verdict += 1;
                 steps.waiting.push_back(tried);
             }
-            TryResult::NoVerdict(why) => saved.why_unproven = format!("with {fault}, {why}"),
+            TryResult::NoVerdict(why) => saved.why_inconclusive = format!("with {fault}, {why}"),
             // A miss passes too, because not every recorded step comes while the fault waits.
             TryResult::Clean { .. } | TryResult::Untested(_) | TryResult::StepGone { .. } => {
                 steps.open -= 1;
@@ -139,9 +139,9 @@ impl RetryPolicy {
         match result {
             TryResult::Clean { .. } => self.new_plans.clean += 1,
             TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } => {
-                self.new_plans.why_unproven.clone_from(why);
+                self.new_plans.why_inconclusive.clone_from(why);
             }
-            TryResult::Hidden(other) => self.new_plans.why_unproven.clone_from(&other.sentence),
+            TryResult::Hidden(other) => self.new_plans.why_inconclusive.clone_from(&other.sentence),
             TryResult::Returned(_) => {}
         }
     }

@@ -45,12 +45,10 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
         // An untested cell is left out if another workload of its search was tested, or another shard may test it. A
         // hardly tested cell waits for other shards only if its runs had that mark themselves, not from `mark_in_cell`.
         let mark = match all.iter().map(|runs| mark_in_cell(runs.line, has_started)).reduce(combine) {
-            None | Some(RunMark::HardlyTested) if is_searched => continue,
+            None | Some(RunMark::Untested) if is_searched => continue,
             None if is_complete && scheduled.contains(&place) => RunMark::Missed,
             None => continue,
-            Some(RunMark::HardlyTested)
-                if !is_complete && all.iter().all(|runs| runs.line.mark == RunMark::HardlyTested) =>
-            {
+            Some(RunMark::Untested) if !is_complete && all.iter().all(|runs| runs.line.mark == RunMark::Untested) => {
                 continue;
             }
             Some(mark) => mark,
@@ -103,8 +101,8 @@ fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
         // The run has violations, but the user has declared all of them as known failures.
         RunOutcome::Expected => RunMark::Ok,
         // The run proves nothing, because the host was late or for a reason that the user has declared.
-        RunOutcome::NoVerdict(Doubt::Host | Doubt::Expected) => RunMark::HardlyTested,
-        outcome if outcome.never_started() && has_cell_started => RunMark::HardlyTested,
+        RunOutcome::NoVerdict(Doubt::Host | Doubt::Expected) => RunMark::Untested,
+        outcome if outcome.never_started() && has_cell_started => RunMark::Untested,
         _ => run.mark,
     }
 }
@@ -160,7 +158,7 @@ fn searched_places<'a>(outline: &'a Outline, all: &[Runs<'a>]) -> BTreeSet<[&'a 
         // Only a search sets `new_behaviours`. A system's name includes the workload only if it has several.
         let is_searched = run.reached().is_some_and(|reached| reached.new_behaviours.is_some());
         if is_searched
-            && mark_in_cell(run, true) != RunMark::HardlyTested
+            && mark_in_cell(run, true) != RunMark::Untested
             && run.system.contains(&format!(" ({}", run.workload))
         {
             places.insert(any_workload(outline.place(run)));

@@ -36,7 +36,7 @@ fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
     run.recovery_us = [("pause".to_owned(), chance(3, 900))].into();
     match chance(4, 100) {
         drawn if drawn < seed % 8 * 6 => give_mark(&mut run, RunMark::NoVerdict, MarkReason::NeverStarted, "no port"),
-        50..60 => give_mark(&mut run, RunMark::HardlyTested, MarkReason::Other, format!("little happened in run {k}")),
+        50..60 => give_mark(&mut run, RunMark::Untested, MarkReason::Other, format!("little happened in run {k}")),
         60..70 if seed.is_multiple_of(2) => {
             let failure = json!({ "property": "validity", "shape": "missing", "sentence": format!("m{k} is lost") });
             run.mark = RunMark::Violation;

@@ -150,16 +150,16 @@ impl Summary {
 
     /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice.
     fn untested(&self, is_interrupted: bool) -> Vec<String> {
-        let hardly_tested = self.matrix.iter().filter(|cell| cell.mark == RunMark::HardlyTested);
+        let untested = self.matrix.iter().filter(|cell| cell.mark == RunMark::Untested);
 
         // In some cells, a search has only made recordings.
-        let (recorded, hardly_tested): (Vec<_>, Vec<_>) =
-            hardly_tested.partition(|cell| cell.reason() == Some(MarkReason::Recording));
+        let (recorded, untested): (Vec<_>, Vec<_>) =
+            untested.partition(|cell| cell.reason() == Some(MarkReason::Recording));
         let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
         let recorded = first_few(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
             .map(|systems| format!("the search of {systems} stopped before it had tested a fault{more_time}"));
 
-        let each = hardly_tested.iter().map(|cell| {
+        let each = untested.iter().map(|cell| {
             let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
             format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
         });

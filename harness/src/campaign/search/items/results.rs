@@ -30,8 +30,8 @@ pub(super) enum Miss {
     NoEnding,
     NoData,
     NoReturn,
-    NotProven,
-    HardlyTested,
+    PossibleLoss,
+    Untested,
     NoVerdict,
     OtherCall,
     UnreadWrites,
@@ -48,8 +48,8 @@ impl Miss {
             Self::NoEnding => "the nodes that had to serve after the fault did not do so in time",
             Self::NoData => "no data was in flight when the connection broke",
             Self::NoReturn => "the client did not connect again in time",
-            Self::NotProven => "its run may have missed a loss",
-            Self::HardlyTested => "its run was untested",
+            Self::PossibleLoss => "its run may have missed a loss",
+            Self::Untested => "its run was untested",
             Self::NoVerdict => "its run was inconclusive",
             Self::OtherCall => "its fault may have hit another call",
             Self::UnreadEpisode => "some node did not serve its reads before the next item of its chain",
@@ -97,14 +97,14 @@ impl Worklist {
                 outcome = Ok(Outcome::Held);
             }
             // The run may have missed the harm: a client may be connected but stuck, or a queue empty at its crash.
-            let is_unproven = line.reached().is_some_and(|reached| reached.excused_losses.is_some());
-            if outcome == Ok(Outcome::Held) && is_unproven && !item.is_recording() {
-                outcome = Err(Miss::NotProven);
+            let may_hide_loss = line.reached().is_some_and(|reached| reached.excused_losses.is_some());
+            if outcome == Ok(Outcome::Held) && may_hide_loss && !item.is_recording() {
+                outcome = Err(Miss::PossibleLoss);
             }
             self.adapt_chains(outcome);
 
             // A recording yields the steps of its situation, and crash states for screening.
-            let shows_steps = outcome.is_ok() || mark == RunMark::HardlyTested && item_plan.faults[position].is_empty();
+            let shows_steps = outcome.is_ok() || mark == RunMark::Untested && item_plan.faults[position].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(knowledge, item, item_plan, observed);
                 if let Some(recording) = planned.take_recording(cell).filter(|_| is_met) {
@@ -124,7 +124,7 @@ impl Worklist {
             }
 
             if let Some(step) = item.step() {
-                let has_hit = matches!(outcome, Err(Miss::NotProven)) || outcome.is_ok_and(|is| is >= Outcome::Held);
+                let has_hit = matches!(outcome, Err(Miss::PossibleLoss)) || outcome.is_ok_and(|is| is >= Outcome::Held);
                 knowledge.memory(cell).count_aim(&step.event, has_hit);
             }
             let is_blocked = mark == RunMark::Violation && line.item().is_some_and(|item| item.is_blocked);
@@ -177,7 +177,7 @@ impl Worklist {
             RunMark::Ok if item_plan.is_approximate => Err(Miss::OtherCall),
             RunMark::Ok if observed.has_unread_writes => Err(Miss::UnreadWrites),
             RunMark::Ok => Ok(Outcome::Held),
-            RunMark::HardlyTested => Err(Miss::HardlyTested),
+            RunMark::Untested => Err(Miss::Untested),
             _ => Err(Miss::NoVerdict),
         }
     }
