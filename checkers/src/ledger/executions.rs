@@ -84,8 +84,8 @@ pub(crate) struct Executions {
     pub doubt: Option<String>,
     /// The distinct failures of load that nothing decides, in words.
     pub load_doubts: Vec<String>,
-    /// By the name of a load test: the first error in its own code.
-    test_code_errors: BTreeMap<String, String>,
+    /// By the name of a load test: the first sign that it is broken, in words.
+    load_defects: BTreeMap<String, String>,
     /// The load that has been failing since it last passed.
     streak: Option<FailureStreak>,
     /// When tests used which nodes, if the history records that.
@@ -308,9 +308,9 @@ impl Executions {
         }
     }
 
-    /// A load test that never passed and has an error in its own code, and that error.
+    /// A load test that never passed and seems to be broken, and the sign of that.
     pub(crate) fn broken_load(&self) -> Option<(&String, &String)> {
-        self.test_code_errors.iter().find(|(name, _)| !self.last_success.contains_key(*name))
+        self.load_defects.iter().find(|(name, _)| !self.last_success.contains_key(*name))
     }
 
     /// Keeps the errors of load, which may explain a later failure of a judging test.
@@ -324,7 +324,12 @@ impl Executions {
         if let Some(cause) = value["cause"].as_str()
             && TEST_CODE_ERRORS.iter().any(|error| cause.contains(error))
         {
-            self.test_code_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
+            let defect = format!("has an error in its own code: {}", quoted(cause));
+            self.load_defects.entry(name.to_owned()).or_insert(defect);
+        }
+        let cases = &value["junit"];
+        if cases["passed"] == 0 && cases["failed"] == 0 && cases["skipped"] != 0 && value["suite"] != true {
+            self.load_defects.entry(name.to_owned()).or_insert_with(|| "skipped all of its cases".to_owned());
         }
         if op.kind == Kind::Fail {
             self.record_load_doubts(op);

@@ -14,7 +14,7 @@ use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Finding, HistoryEnd, Note, Property};
 use crate::steps::Details;
 use crate::tally::{Tally, ViolationKind};
-use crate::text::{interned, on_one_line, quoted, shortened};
+use crate::text::{interned, on_one_line, shortened};
 use crate::unknown::{Unknown, UnknownKind};
 
 /// The name of the property.
@@ -118,10 +118,8 @@ fn missing_evidence(
     if let Some(name) = executions.unended().find_map(|(_, name)| name) {
         return Some(format!("the test {} has not ended", shortened(name)).into());
     }
-    if let Some((name, error)) = executions.broken_load() {
-        let why =
-            format!("the test {} never passed, and has an error in its own code: {}", shortened(name), quoted(error));
-        return Some(why.into());
+    if let Some((name, defect)) = executions.broken_load() {
+        return Some(format!("the test {} never passed, and {defect}", shortened(name)).into());
     }
 
     // A suite needs no check, because each failure of its cases is a doubt.

@@ -9,7 +9,7 @@ use crate::host::text::{clipped, harmless, wrap};
 /// The most distinct failures of each kind that are kept.
 const LISTED_MAX: usize = 50;
 /// How much of a message a suggested pattern has, in characters.
-const PATTERN_MAX: usize = 60;
+const PATTERN_MAX: usize = 120;
 
 /// The distinct failures of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

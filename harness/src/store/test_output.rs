@@ -43,6 +43,11 @@ const AFTER_MESSAGES: [&str; 12] =
     ["----", "====", "____", "--- FAIL", "--- PASS", "=== ", "FAIL", "failures:", "stack:", "# ", "❯ ", "Node.js v"];
 /// What Python prints between an exception and the one that was raised from it.
 const DIRECT_CAUSE: &str = "The above exception was the direct cause";
+/// The types with which a test raises its own words. A library wraps its errors in types that it defines.
+const PLAIN_TYPES: [&str; 6] =
+    ["Exception", "RuntimeError", "ValueError", "Error", "RuntimeException", "IllegalStateException"];
+/// How the lines begin that an exception or its runner prints after its message.
+const EXCEPTION_DETAILS: [&str; 5] = ["Caused by: ", "DETAIL:", "HINT:", "CONTEXT:", "- "];
 /// The words of a runner's summary.
 const SUMMARY_WORDS: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
     deselected warning warnings total in of and done bye ok s ms time duration summary suites";
@@ -109,10 +114,31 @@ fn whole_message(start: &str, line: &str, following: &[&str]) -> String {
     Vec::from_iter([start].into_iter().chain(rest).map(str::trim)).join("\n")
 }
 
-/// Refines the `kind` of the last failure in some output by its causes: a generic error that only wraps a connection
-/// error counts as one.
+/// The last line that a script printed after its last exception, which it has therefore caught. `None` if that exception
+/// ended the script, or a test runner reports it.
+pub(crate) fn line_after_exception(output: &str) -> Option<String> {
+    let output = without_colours(output);
+    let mut last_line = None;
+    for line in output.lines().rev() {
+        if exception_type(line).is_some() {
+            return last_line.map(first_line);
+        }
+        if AFTER_MESSAGES.iter().any(|start| *start != "FAIL" && line.starts_with(start)) {
+            return None;
+        }
+        let is_detail =
+            line.starts_with(char::is_whitespace) || EXCEPTION_DETAILS.iter().any(|start| line.starts_with(start));
+        if !is_detail && !is_trailer(line) {
+            last_line.get_or_insert(line);
+        }
+    }
+    None
+}
+
+/// Refines the `kind` of the last failure in some output by its causes: an error that only wraps a connection error
+/// counts as one.
 pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
-    if kind != FailureKind::Error {
+    if kind != FailureKind::Error || cause(output).is_some_and(|line| has_own_words(&line)) {
         return kind;
     }
 
@@ -130,6 +156,11 @@ pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
     let first_other_kind =
         causes.iter().map(|cause| FailureKind::of(cause, "", false)).find(|cause_kind| *cause_kind != kind);
     first_other_kind.filter(|cause_kind| *cause_kind == FailureKind::Connection).unwrap_or(kind)
+}
+
+/// Whether a line is an exception that the test itself has worded. It may be about anything, whatever its cause.
+fn has_own_words(line: &str) -> bool {
+    exception_type(line).is_some_and(|name| PLAIN_TYPES.contains(&name)) && line.contains(": ")
 }
 
 /// A message without the frames of a traceback in it, which quote assertions that did not fail.
@@ -215,7 +246,7 @@ fn is_trailer(line: &str) -> bool {
 mod tests {
     use temblor_checkers::status::ProcessStatus;
 
-    use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, messages, signal};
+    use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, line_after_exception, messages, signal};
     use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
 
     #[test]
@@ -277,6 +308,28 @@ mod tests {
         assert_eq!([Error, Assertion].map(|kind| kind_with_causes(kind, &chain)), [Connection, Assertion]);
         assert_eq!(kind_with_causes(Error, &format!("{chain}\nKeyError: 'c'")), Error);
         assert_eq!(kind_with_causes(Error, "a.BException: c\nCaused by: java.net.ConnectException"), Connection);
+    }
+
+    #[test]
+    fn a_test_that_words_its_own_error_does_not_wrap_its_cause() {
+        let python = |last| kind_with_causes(Error, &format!("ConnectionResetError: 104\n{DIRECT_CAUSE}\n{last}"));
+        assert_eq!(["RuntimeError: 3 writes are gone", "RuntimeError"].map(python), [Error, Connection]);
+        let java = "java.lang.IllegalStateException: 3 writes are gone\nCaused by: java.net.ConnectException";
+        assert_eq!(kind_with_causes(Error, java), Error);
+    }
+
+    #[test]
+    fn a_script_that_goes_on_after_an_exception_has_caught_it() {
+        for (rest, line) in [
+            ("", None),
+            ("FAILED: 3 writes are gone\ncleaning up", Some("FAILED: 3 writes are gone")),
+            ("\tIs the server running?\nDETAIL:  not yet\n- host: n1", None),
+            ("    at connect (node:net:1:1) {\n  errno: -111\n}\n\nNode.js v26.0.0", None),
+            ("=== short test summary info ===\nFAILED a.py::t - ConnectionRe...", None),
+        ] {
+            let output = format!("Traceback:\n  File \"a\"\nConnectionResetError: 104\n{rest}");
+            assert_eq!(line_after_exception(&output).as_deref(), line, "{rest}");
+        }
     }
 
     #[test]

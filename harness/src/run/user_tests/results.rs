@@ -22,7 +22,9 @@ use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures, pattern_for};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
-use crate::store::test_output::{TEXT_MAX, crash, first_line, is_progress, kind_with_causes, messages, signal};
+use crate::store::test_output::{
+    TEXT_MAX, crash, first_line, is_progress, kind_with_causes, line_after_exception, messages, signal,
+};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The most failed cases that one op lists.
@@ -268,6 +270,12 @@ impl Results {
         // `kind_with_causes` recognizes an error that merely wraps a broken connection.
         let kind = kind_with_causes(FailureKind::of(last, "", false), output);
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
+        if kind == FailureKind::Connection
+            && let Some(line) = line_after_exception(output)
+        {
+            failure.kind = FailureKind::of(&line, "", false);
+            failure.cause = line;
+        }
 
         // Without a report or a matching message, any other line may match `fail-on`.
         let mut counts = matches_fail_on(&execution.test, "", &failure);
