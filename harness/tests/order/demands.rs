@@ -83,6 +83,19 @@ const ROWS: &[Row] = &[
         kills: &[],
         ..LOST
     },
+    Row {
+        name: "a timer excuses the last lines of a backlog",
+        subscriber: ("timer-behind", ON_A_TIMER),
+        kills: &[("sub1", 3_000)],
+        ..RIGHT
+    },
+    Row {
+        name: "a timer excuses no more than the receiver can have worked off",
+        subscriber: ("timer-prefetches", ON_A_TIMER),
+        kills: &[("sub1", 3_000)],
+        text: "unlikely to be among its lost lines",
+        ..DOUBT
+    },
     Row { name: "batches are no buffering", subscriber: ("batches", FLUSHED), ..LOST },
     Row {
         name: "a later kill excuses no earlier loss",

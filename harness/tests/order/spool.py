@@ -45,10 +45,14 @@ def subscribe():
     if life > 1 and story == "slow":
         time.sleep(0.5)
 
-    if story == "timer":
+    if story.startswith("timer"):
         sys.stdout = io.TextIOWrapper(io.BufferedWriter(io.FileIO(1, "w", closefd=False)))
         signal.signal(signal.SIGALRM, lambda *_: sys.stdout.flush())
         signal.setitimer(signal.ITIMER_REAL, 0.4, 0.4)
+
+    # This one finds a backlog, and takes all of it at once.
+    if life == 1 and story == "timer-prefetches":
+        time.sleep(1.5)
 
     while True:
         for message in spool.read_text().split("\n")[acknowledged.stat().st_size : -1]:
@@ -64,6 +68,10 @@ def subscribe():
                 return
             while is_in_hand:
                 pass
+            if life == 1 and story == "timer-prefetches":
+                acknowledged.write_text("." * spool.read_text().count("\n"))
+            if life == 1 and story in ("timer-behind", "timer-prefetches"):
+                time.sleep(0.18)
             time.sleep({"batches": 0, "crawls": 0.2}.get(story, 0.02))
         # These two wait for the kill. One that polls may be running just then, which would excuse a loss.
         if life == 1 and story in ("batches", "waits") and acknowledged.stat().st_size > 3:

@@ -184,11 +184,11 @@ impl LostLines {
         let ledger = context.ledger;
         let habits = ledger.habits(receiver.node);
         let in_progress = in_progress::assign(constraints, self);
-        let timer = habits.delay_ns.map(|_| Timer::new(constraints));
+        let mut timer = habits.delay_ns.map(|delay_ns| Timer::new(constraints, delay_ns));
         for (id, _) in ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
             let Some(first) = constraints.first_possible_cut(id) else { continue };
 
-            let declared_cut = match (in_progress.get(&id), &timer) {
+            let declared_cut = match (in_progress.get(&id), &mut timer) {
                 (Some(cut), _) => {
                     let is_kill = ledger.logs.is_kill(receiver.node, cut.at.index);
                     (is_kill && habits.acknowledges_first == Some(true)).then_some(*cut)
