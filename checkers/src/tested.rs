@@ -25,9 +25,12 @@ impl Tested {
     pub fn of(verdict: &Verdict) -> Self {
         let mut tested = Self::default();
         for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
-            let is_held = property.status == Some(Status::Held);
-            tested.add_checks(&property.property, if is_held { property.exercised } else { 0 });
-            if let Some(cause) = property.reason.as_ref().filter(|_| !is_held) {
+            if property.status == Some(Status::Held) {
+                tested.add_checks(&property.property, property.exercised);
+                continue;
+            }
+            tested.add_checks(&property.property, 0);
+            if let Some(cause) = &property.reason {
                 tested.add_cause(&property.property, cause);
             }
         }

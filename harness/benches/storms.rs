@@ -38,7 +38,7 @@ fn main() -> Result<()> {
         return bugs(is_wanted);
     }
     let count = words.first().map_or(Ok(10_000), |word| word.parse()).context("the count is not a number")?;
-    println!("| algorithm | held | hardly tested | undecided | red | seconds |\n|{}", " --- |".repeat(6));
+    println!("| algorithm | held | untested | undecided | red | seconds |\n|{}", " --- |".repeat(6));
     let names: BTreeSet<&str> = algorithms::ALGORITHMS.iter().map(|algorithm| algorithm.name).collect();
     let mut wrong = 0;
     for name in names.into_iter().filter(|name| is_wanted(name)) {

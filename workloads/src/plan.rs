@@ -100,7 +100,7 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_model: bool,
     /// The requested faults and fault classes (`kill`, `partition`, `link`, `loss`, ...). Each must have an effect, or
-    /// the run is hardly tested.
+    /// the run is untested.
     #[serde(default)]
     pub requested: Vec<String>,
     /// Nodes that the heal does not reach. They stay down or, if they are up, are cut off from all others for good.

@@ -20,7 +20,7 @@ const MIN_UNANSWERED_CAS: usize = 5;
 /// The requests without which a workload still tests something.
 const OPTIONAL_REQUESTS: [&str; 3] = ["cas", "commit_offsets", "list_committed_offsets"];
 
-/// Why a run was hardly tested, and what to change; `None` if it tested enough.
+/// Why a run was untested, and what to change; `None` if it tested enough.
 pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reason> {
     let service = &ledger.service;
     // The requests after the heal are not part of the plan, and no fault affects them.

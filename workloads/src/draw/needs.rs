@@ -37,6 +37,15 @@ impl Need {
         })
     }
 
+    /// How long the fault of the `nth` further plan has to last.
+    fn absence_us(self, patience_us: u64, nth: u64) -> u64 {
+        match self {
+            Self::Outage(us) => us.saturating_add(patience_us),
+            Self::LeaderChange => patience_us.saturating_mul(ABSENCE_IN_PATIENCES * nth),
+            Self::AnyFault | Self::Restart | Self::FaultyNode => patience_us,
+        }
+    }
+
     /// Whether one such fault meets the need.
     fn is_met_by(self, allowed: &AllowedFault, roles: &[Setting], setting: &Setting) -> bool {
         let role = &roles[allowed.role];
@@ -88,12 +97,7 @@ pub fn draw_for_needs(
     let role = &roles[allowed.role];
 
     let patience_us = setting.assumed_patience_us();
-    let absence_us = |need: &Need| match *need {
-        Need::Outage(us) => us.saturating_add(patience_us),
-        Need::LeaderChange => patience_us.saturating_mul(ABSENCE_IN_PATIENCES * nth),
-        Need::AnyFault | Need::Restart | Need::FaultyNode => patience_us,
-    };
-    let for_us = met.iter().map(absence_us).max().unwrap_or(patience_us);
+    let for_us = met.iter().map(|need| need.absence_us(patience_us, nth)).max().unwrap_or(patience_us);
     // The first election needs time. A scene waits until a real system works, but its logs may show no leader by then.
     let at_us = match setting.is_real() {
         true if role.leader => patience_us.saturating_mul(2 * nth),
@@ -127,7 +131,7 @@ pub fn draw_for_needs(
         id: 1 + plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0),
         when: When::AtUs(at_us),
         for_us: (!is_for_good).then_some(for_us),
-        on: role.roles.first().filter(|_| setting.has_roles()).map(|role| Aim::at(&role.name)),
+        on: if setting.has_roles() { role.roles.first().map(|role| Aim::at(&role.name)) } else { None },
         fault,
     });
     Ok(plan)

@@ -229,7 +229,7 @@ impl CostlyShrinker<'_> {
         let count = candidates.len();
 
         for (at, mut candidate) in candidates.into_iter().enumerate() {
-            // A run that lacks a requested fault would be hardly tested.
+            // A run that lacks a requested fault would be untested.
             candidate.plan.requested.clear();
 
             // Prefer fewer faults, and then an earlier candidate.

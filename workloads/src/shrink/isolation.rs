@@ -93,7 +93,7 @@ impl Suspects {
 
     /// The plan with only some faults. An entry that waited for another fault gets the time at which that ended.
     fn with_only_faults(&self, original: &Plan, stays: impl Fn(u32) -> bool) -> Plan {
-        // A run that lacks a requested fault would be hardly tested.
+        // A run that lacks a requested fault would be untested.
         let mut plan = Plan { requested: Vec::new(), ..original.clone() };
         plan.faults.retain(|fault| stays(fault.id));
 

@@ -48,11 +48,12 @@ impl WorkerPool<'_> {
         let seed = line.seed;
         let scope = cell.scope(seed);
         for nth in 1.. {
+            if line.mark != RunMark::Ok {
+                break;
+            }
             let mut tally = Tally::default();
             tally.add(&line.outcome(), &line.evidence());
-            let Some(further) = Further::after(&tally, &scope, seed, nth).filter(|_| line.mark == RunMark::Ok) else {
-                break;
-            };
+            let Some(further) = Further::after(&tally, &scope, seed, nth) else { break };
 
             // The new run takes over the folder.
             line.folder = None;
@@ -82,13 +83,16 @@ impl WorkerPool<'_> {
         let main_cell = state.main_cell(request.cell_index);
         let evidence = &mut state.cell_progress[main_cell].evidence;
 
-        let further = Further::after(&evidence.tally, &scope, request.seed, evidence.further_plans + 1);
-        // On real processes, the search's own plans are better for a promise that any fault can test.
-        let is_wanted = |further: &Further<'_>| {
-            evidence.tally.runs >= evidence.next_after
-                && scope.needs_of(&further.promises).iter().any(|need| is_virtual || *need != Need::AnyFault)
+        if evidence.tally.runs < evidence.next_after {
+            return Ok(None);
+        }
+        let Some(further) = Further::after(&evidence.tally, &scope, request.seed, evidence.further_plans + 1) else {
+            return Ok(None);
         };
-        let Some(further) = further.filter(is_wanted) else { return Ok(None) };
+        // On real processes, the search's own plans are better for a promise that any fault can test.
+        if !scope.needs_of(&further.promises).iter().any(|need| is_virtual || *need != Need::AnyFault) {
+            return Ok(None);
+        }
         let plan = request.cell.further_plan(&further)?;
         if u128::from(plan.length_us) > request.left.as_micros() {
             return Ok(None);

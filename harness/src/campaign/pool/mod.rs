@@ -487,7 +487,7 @@ pub(crate) fn run_bytes(definition: &Definition) -> Option<u64> {
     has_processes.then_some(if is_unknown { CLUSTER_BYTES } else { RUN_BYTES_MIN })
 }
 
-/// Whether to keep the files of a run: not if it was OK or hardly tested.
+/// Whether to keep the files of a run: not if it was OK or untested.
 fn is_kept(mark: RunMark) -> bool {
     !matches!(mark, RunMark::Ok | RunMark::Untested)
 }

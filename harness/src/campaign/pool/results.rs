@@ -66,7 +66,7 @@ impl WorkerPool<'_> {
     /// Prints the progress at intervals. A terminal also gets each run that is kept or was on real processes.
     fn report_progress(&self, state: &mut PoolState, line: &RunLine) {
         let is_terminal = is_followed();
-        // Runs that are OK or hardly tested, or only repeat an earlier failure, are usually not kept.
+        // Runs that are OK or untested, or only repeat an earlier failure, are usually not kept.
         let is_notable = is_kept(line.mark) && !line.is_repeat() || line.executor == Executor::Processes.name();
         let interval = if is_terminal { TERMINAL_INTERVAL } else { FILE_INTERVAL };
         let is_due = is_terminal && is_notable || state.last_progress.elapsed() >= interval;

@@ -10,7 +10,7 @@ use crate::store::shrunk::FailingFaults;
 /// Ends the note on a failure that had no saved plan for the situation of its run.
 const FIRST_IN_SITUATION: &str = "; the first in its situation";
 
-/// Why a run is hardly tested or has no verdict, as far as that changes a campaign's result or its advice.
+/// Why a run is untested or has no verdict, as far as that changes a campaign's result or its advice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum MarkReason {

@@ -60,7 +60,7 @@ impl Key {
 }
 
 impl RunLine {
-    /// Whether no report needs the run itself: it has no files, and it was OK or hardly tested, or repeated a failure.
+    /// Whether no report needs the run itself: it has no files, and it was OK or untested, or repeated a failure.
     pub(crate) fn is_countable(&self) -> bool {
         let is_explored = self.reached().is_some_and(|reached| reached.explored.is_some());
         let is_plain = matches!(self.mark, RunMark::Ok | RunMark::Untested) || self.is_expected() || self.is_repeat();

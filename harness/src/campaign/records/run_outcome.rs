@@ -34,7 +34,7 @@ impl RunLine {
         }
     }
 
-    /// Whether the run is hardly tested or has no verdict.
+    /// Whether the run is untested or has no verdict.
     pub(crate) fn proves_nothing(&self) -> bool {
         matches!(self.mark, RunMark::Untested | RunMark::NoVerdict)
     }

@@ -12,7 +12,7 @@ pub(crate) enum RunMark {
     Ok,
     /// The planted bug was found.
     Found,
-    /// Hardly tested: almost nothing that could break a promise happened, or no fault took effect.
+    /// Almost nothing that could break a promise happened, or no fault took effect.
     #[serde(rename = "idle")]
     Untested,
     /// No verdict: a promise could not be judged.

@@ -155,7 +155,7 @@ impl CellSummary {
         }
 
         let matching = match self.mark {
-            // The runs of a hardly tested cell may be listed under other results, such as a failed start.
+            // The runs of an untested cell may be listed under other results, such as a failed start.
             RunMark::Untested => all,
             RunMark::Ok | RunMark::Found => {
                 self.count(RunMark::Ok.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)

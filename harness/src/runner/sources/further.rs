@@ -36,7 +36,10 @@ pub(crate) struct Further<'a> {
 impl<'a> Further<'a> {
     /// The `nth` further plan after these runs; `None` if they lack nothing that one could supply.
     pub(crate) fn after(tally: &'a Tally, scope: &'a Scope, seed: u64, nth: u64) -> Option<Self> {
-        let promises = tally.wanted_promises().filter(|_| nth <= FURTHER_PLANS_MAX)?;
+        if nth > FURTHER_PLANS_MAX {
+            return None;
+        }
+        let promises = tally.wanted_promises()?;
         let is_hopeless = match promises[..] {
             [] => tally.untested == tally.runs && tally.runs >= HOPELESS_RUNS,
             _ => scope.needs_of(&promises).is_empty(),
@@ -67,8 +70,13 @@ impl<'a> Further<'a> {
 
         // Simulate without the planted bug, so that the plan does not depend on it. Other programs can't be simulated.
         let first = candidate(0)?;
-        let Some(bug_free) = system.sound().filter(|_| is_short(&first)) else { return Ok(first) };
-        let (mut best, mut most_tested) = (first.clone(), 0);
+        if !is_short(&first) {
+            return Ok(first);
+        }
+        let Some(bug_free) = system.sound() else { return Ok(first) };
+
+        let mut best = first.clone();
+        let mut most_tested = 0;
         for number in 0..CANDIDATES {
             let plan = if number == 0 { first.clone() } else { candidate(number)? };
             if system.needs_machines(&plan, executor) {
@@ -76,7 +84,10 @@ impl<'a> Further<'a> {
             }
             match self.count_tested(&bug_free, &plan)? {
                 Some(count) if count == self.promises.len() => return Ok(plan),
-                Some(count) if count > most_tested => (best, most_tested) = (plan, count),
+                Some(count) if count > most_tested => {
+                    best = plan;
+                    most_tested = count;
+                }
                 _ => {}
             }
         }

@@ -1,6 +1,6 @@
 //! Makes sure that each fault that the user requested by name is in the plan, and has an effect there.
 //!
-//! A run is hardly tested if a requested fault hits nothing. So unless the random part of the plan has one that is
+//! A run is untested if a requested fault hits nothing. So unless the random part of the plan has one that is
 //! certain to hit, it is added at a time when its nodes are up and its links are free, with client requests that cause
 //! frames. Where possible it comes late, so that it spoils no template. All times are in us.
 //!

@@ -1,6 +1,6 @@
 //! Computes the matrix of a campaign's summary, which has a cell for each system and set of faults.
 //!
-//! A cell has the worst [`RunMark`] of its runs, except that OK wins over hardly tested. A cell that was scheduled but
+//! A cell has the worst [`RunMark`] of its runs, except that OK wins over untested. A cell that was scheduled but
 //! got no run is marked `Missed`. In a search, the workloads of a system take turns, so one that had no turn is not
 //! missing.
 
@@ -43,7 +43,7 @@ pub(super) fn matrix(outline: &Outline, runs: &[Runs<'_>], shards: &[Shard]) -> 
         let has_started = is_searched || all.iter().any(|runs| !runs.line.outcome().never_started());
 
         // An untested cell is left out if another workload of its search was tested, or another shard may test it. A
-        // hardly tested cell waits for other shards only if its runs had that mark themselves, not from `mark_in_cell`.
+        // untested cell waits for other shards only if its runs had that mark themselves, not from `mark_in_cell`.
         let mark = match all.iter().map(|runs| mark_in_cell(runs.line, has_started)).reduce(combine) {
             None | Some(RunMark::Untested) if is_searched => continue,
             None if is_complete && scheduled.contains(&place) => RunMark::Missed,
@@ -94,7 +94,7 @@ fn sum_by_name<'a>(maps: impl Iterator<Item = &'a BTreeMap<String, u64>>) -> BTr
     sums
 }
 
-/// The mark that a run contributes to its cell. Failed starts and runs on an overloaded host count as hardly tested
+/// The mark that a run contributes to its cell. Failed starts and runs on an overloaded host count as untested
 /// here, because whether there are too many of them is decided for the whole campaign.
 fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
     match run.outcome() {
