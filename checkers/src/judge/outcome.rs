@@ -331,11 +331,12 @@ fn has_nothing_happened(judged: &[JudgedProperty], counts: &Counts, evidence: &E
 
     // The system's own tests and the comparison of replicas judge load whose requests are not in the history. If they
     // are unknown although the system started, the run is inconclusive rather than empty.
-    let has_tests = promises_in_force(judged).any(|verdict| {
-        [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
-            && (verdict.exercised > 0
-                || has_started && (verdict.judgement == Judgement::Unknown || ledger.executions.has_suite))
-    });
+    let judges_load = |verdict: &PropertyVerdict| [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property);
+    let has_tests = judged.iter().any(|judged| judges_load(&judged.verdict) && judged.verdict.exercised > 0)
+        || has_started
+            && promises_in_force(judged).any(|verdict| {
+                judges_load(verdict) && (verdict.judgement == Judgement::Unknown || ledger.executions.has_suite)
+            });
 
     // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive. That
     // applies if no promise needs requests to registers, sets and the like, and one needs an op of the nodes (such as

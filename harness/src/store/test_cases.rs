@@ -13,7 +13,9 @@ use temblor_checkers::encoding::decode_lossy;
 
 use super::case_lines::{CaseLine, LineEnd};
 use super::failure_kinds::FailureKind;
-use super::test_output::{TEXT_MAX, cause, crash, first_line, kind_with_causes, messages, without_frames};
+use super::test_output::{
+    TEXT_MAX, cause, crash, first_assertion, first_line, kind_with_causes, messages, without_frames,
+};
 use crate::host::files::open_regular;
 
 /// The most bytes that are read of all files together.
@@ -328,7 +330,16 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
         let crash = crash(None, &format!("{message} {body}"));
         return CaseFailure { message, cause, texts, kind: FailureKind::Error, crash };
     }
-    CaseFailure { message, cause, texts, kind: kind_with_causes(kind, body), crash: None }
+
+    let kind = kind_with_causes(kind, body);
+    if kind == FailureKind::Connection
+        && let Some(assertion) = first_assertion(body)
+    {
+        let cause = first_line(&assertion);
+        texts.push(assertion);
+        return CaseFailure { message, cause, texts, kind: FailureKind::Assertion, crash: None };
+    }
+    CaseFailure { message, cause, texts, kind, crash: None }
 }
 
 fn attribute(tag: &BytesStart<'_>, name: &str) -> String {

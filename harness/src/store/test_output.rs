@@ -47,7 +47,10 @@ const DIRECT_CAUSE: &str = "The above exception was the direct cause";
 const PLAIN_TYPES: [&str; 6] =
     ["Exception", "RuntimeError", "ValueError", "Error", "RuntimeException", "IllegalStateException"];
 /// How the lines begin that an exception or its runner prints after its message.
-const EXCEPTION_DETAILS: [&str; 5] = ["Caused by: ", "DETAIL:", "HINT:", "CONTEXT:", "- "];
+const EXCEPTION_DETAILS: [&str; 9] =
+    ["\t", "Caused by: ", "DETAIL:", "HINT:", "CONTEXT:", "- ", "[SQL: ", "[parameters: ", "(Background on "];
+/// How the line begins with which a runner introduces the report of a failed case: pytest, unittest, Rust, Node.js, TAP.
+const CASE_HEADINGS: [&str; 6] = ["___", "ERROR: test", "FAIL: test", "---- ", "test at ", "not ok "];
 /// The words of a runner's summary.
 const SUMMARY_WORDS: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
     deselected warning warnings total in of and done bye ok s ms time duration summary suites";
@@ -65,8 +68,24 @@ pub(crate) fn first_line(message: &str) -> String {
 
 /// The whole messages of the failures in some output, without their stack traces. The last one begins with the cause.
 pub(crate) fn messages(output: &str) -> Vec<String> {
+    let mut messages = marked_messages(output);
+    if messages.is_empty() {
+        let output = without_colours(output);
+        let lines = lines_with_text(&output);
+        let last = lines.iter().rfind(|line| !is_trailer(line.trim())).or(lines.last());
+        messages.extend(last.map(|line| line.trim().to_owned()));
+    }
+    messages
+}
+
+fn lines_with_text(output: &str) -> Vec<&str> {
+    output.split(['\n', '\r']).filter(|line| !line.trim().is_empty()).collect()
+}
+
+/// The messages that a runtime or a runner has marked as failures.
+fn marked_messages(output: &str) -> Vec<String> {
     let output = without_colours(output);
-    let lines = Vec::from_iter(output.split(['\n', '\r']).filter(|line| !line.trim().is_empty()));
+    let lines = lines_with_text(&output);
     let before = |at: usize| at.checked_sub(1).map_or("", |before| lines[before].trim());
     let starts =
         Vec::from_iter((0..lines.len()).filter_map(|at| Some((at, message_start(lines[at].trim(), before(at))?))));
@@ -82,11 +101,6 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
         if is_last || !is_mere_output(first, lines[*at], before(*at), following) {
             messages.push(whole_message(first, lines[*at], following));
         }
-    }
-
-    if messages.is_empty() {
-        let last = lines.iter().rfind(|line| !is_trailer(line.trim())).or(lines.last());
-        messages.extend(last.map(|line| line.trim().to_owned()));
     }
     messages
 }
@@ -114,11 +128,47 @@ fn whole_message(start: &str, line: &str, following: &[&str]) -> String {
     Vec::from_iter([start].into_iter().chain(rest).map(str::trim)).join("\n")
 }
 
+/// The failures that the last message of an output does not explain, with their kinds: each failed assertion, and the
+/// last message of each case that a runner has reported.
+pub(crate) fn earlier_failures(output: &str) -> Vec<(String, FailureKind)> {
+    let output = without_colours(output);
+    let lines = Vec::from_iter(output.lines());
+    let is_heading = |line: &str| CASE_HEADINGS.iter().any(|start| line.starts_with(start));
+
+    let mut failures = Vec::new();
+    for section in lines.chunk_by(|_, next| !is_heading(next)) {
+        let text = section.join("\n");
+        let mut messages = marked_messages(&text);
+        let last = if is_heading(section[0]) { messages.pop() } else { None };
+        failures.extend(
+            messages
+                .into_iter()
+                .filter(|message| is_assertion(message))
+                .map(|message| (message, FailureKind::Assertion)),
+        );
+        failures.extend(last.map(|message| {
+            let kind = kind_with_causes(FailureKind::of(&message, "", false), &text);
+            (message, kind)
+        }));
+    }
+    failures
+}
+
+/// The first failed assertion in the report of one case. An error in the cleanup after it may have replaced it.
+pub(crate) fn first_assertion(report: &str) -> Option<String> {
+    marked_messages(report).into_iter().find(|message| is_assertion(message))
+}
+
+fn is_assertion(message: &str) -> bool {
+    FailureKind::of(message, "", false) == FailureKind::Assertion
+}
+
 /// The last line that a script printed after its last exception, which it has therefore caught. `None` if that exception
 /// ended the script, or a test runner reports it.
 pub(crate) fn line_after_exception(output: &str) -> Option<String> {
     let output = without_colours(output);
     let mut last_line = None;
+    let mut open_braces = 0;
     for line in output.lines().rev() {
         if exception_type(line).is_some() {
             return last_line.map(first_line);
@@ -126,9 +176,13 @@ pub(crate) fn line_after_exception(output: &str) -> Option<String> {
         if AFTER_MESSAGES.iter().any(|start| *start != "FAIL" && line.starts_with(start)) {
             return None;
         }
-        let is_detail =
-            line.starts_with(char::is_whitespace) || EXCEPTION_DETAILS.iter().any(|start| line.starts_with(start));
-        if !is_detail && !is_trailer(line) {
+        // Node.js prints the properties of an error between braces.
+        open_braces += i32::from(line.trim_start().starts_with('}')) - i32::from(line.ends_with('{'));
+        let is_detail = open_braces > 0
+            || line.ends_with('{')
+            || is_stack_frame(line)
+            || EXCEPTION_DETAILS.iter().any(|start| line.starts_with(start));
+        if !is_detail && !is_trailer(line.trim()) {
             last_line.get_or_insert(line);
         }
     }
@@ -185,6 +239,9 @@ fn message_start<'l>(line: &'l str, before: &str) -> Option<&'l str> {
         None => {
             let is_panic = before.contains(" panicked at ") && before.ends_with(':') || line.starts_with("panic: ");
             let line = line.trim_start_matches("cause: ");
+            // Node.js puts an error without a stack trace in brackets.
+            let line =
+                line.strip_prefix('[').and_then(|rest| rest.trim_end_matches(" {").strip_suffix(']')).unwrap_or(line);
             let is_from_go = line.split(' ').next()?.contains("_test.go:") && line.contains(": ");
             // pgbench ends with the same line for any error. Only a client says which.
             let is_from_pgbench = line.starts_with("pgbench: error: client ");
@@ -246,7 +303,9 @@ fn is_trailer(line: &str) -> bool {
 mod tests {
     use temblor_checkers::status::ProcessStatus;
 
-    use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, line_after_exception, messages, signal};
+    use super::{
+        DIRECT_CAUSE, cause, crash, earlier_failures, kind_with_causes, line_after_exception, messages, signal,
+    };
     use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
 
     #[test]
@@ -288,6 +347,11 @@ mod tests {
                 "pgbench: error: client 1 aborted; perhaps the backend died",
                 Connection,
             ),
+            (
+                "[TypeError: fetch failed] {\n  [cause]: Error: read ECONNRESET\n    port: 8080\n}\nNode.js v26.0.0",
+                "TypeError: fetch failed",
+                Connection,
+            ),
             ("--- FAIL: T\n  a_test.go:9: got 1\nFAIL\nexit status 1", "a_test.go:9: got 1", Error),
         ] {
             assert_eq!((cause(output).as_deref(), FailureKind::of(line, "", false)), (Some(line), kind));
@@ -323,12 +387,31 @@ mod tests {
         for (rest, line) in [
             ("", None),
             ("FAILED: 3 writes are gone\ncleaning up", Some("FAILED: 3 writes are gone")),
+            ("  3 writes are gone", Some("3 writes are gone")),
+            ("[SQL: SELECT 1]\n(Background on this error at: e3q8)", None),
+            ("    at connect (node:net:1:1) {\n  errno: -111\n}", None),
             ("\tIs the server running?\nDETAIL:  not yet\n- host: n1", None),
             ("    at connect (node:net:1:1) {\n  errno: -111\n}\n\nNode.js v26.0.0", None),
             ("=== short test summary info ===\nFAILED a.py::t - ConnectionRe...", None),
         ] {
             let output = format!("Traceback:\n  File \"a\"\nConnectionResetError: 104\n{rest}");
             assert_eq!(line_after_exception(&output).as_deref(), line, "{rest}");
+        }
+    }
+
+    #[test]
+    fn a_connection_error_explains_neither_an_assertion_nor_another_case() {
+        let handling = "During handling of the above exception, another exception occurred:";
+        for (output, kinds) in [
+            (format!("AssertionError: gone\n{handling}\nConnectionResetError: 104"), &[Assertion][..]),
+            (format!("KeyError: 'cached'\n{handling}\nConnectionResetError: 104"), &[]),
+            (
+                "ERROR: test_a (T)\nKeyError: 'a'\n====\nERROR: test_b (T)\nTimeoutError".to_owned(),
+                &[Error, Connection],
+            ),
+            ("___ a ___\nE   assert 0\n___ b ___\nE   TimeoutError".to_owned(), &[Assertion, Connection]),
+        ] {
+            assert_eq!(Vec::from_iter(earlier_failures(&output).into_iter().map(|(_, kind)| kind)), kinds, "{output}");
         }
     }
 

@@ -80,6 +80,23 @@ fn a_failure_of_load_is_a_doubt_until_the_description_decides_it() {
 
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
+fn a_connection_error_hides_no_other_failure_of_load() {
+    for failure in [
+        "try: assert False, 'a write is gone'\n        finally: raise ConnectionResetError()",
+        "print('retrying: connection refused'); sys.exit('a write is gone')",
+    ] {
+        let temblor = loaded(LOST, "");
+        temblor.write("load.py", LOAD.replace("raise eval(sys.argv[1])", failure));
+        temblor.write_plan("store.toml --time-limit 2s", &kill_at(1_000_000));
+        assert_says(&temblor.run_in_time("run store.toml --plan plan.json", 3), "a write is gone");
+
+        // The tests still show that something happened.
+        temblor.run("check results/latest --require survives").expect(0);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
 fn a_campaign_keeps_the_first_run_of_a_doubt() {
     let temblor = loaded(LOST, "");
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['kill']\ntime-limit = '3s'";

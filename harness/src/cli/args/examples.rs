@@ -52,12 +52,12 @@ Examples:
 
 pub(super) const EXITS: &str = "\
 Exit codes:
-  0  OK: every required property held
+  0  OK: the promises were tested, and held
   1  violation: a property was violated
   2  usage error: an invalid command line or plan file, or a missing path
-  3  inconclusive: a property could not be checked, the history is incomplete,
-     a requested fault had no effect, or you interrupted the run
-  4  nothing ran, or there was nothing to check
+  3  inconclusive: something looked like a violation, a promise stayed
+     untested, a requested fault had no effect, or you interrupted the run
+  4  nothing ran, or no promise was tested
   5  temblor itself failed, or the input is not a history
 If several apply, the order of precedence is 1, 5, 4, 3.
 

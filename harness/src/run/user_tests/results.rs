@@ -23,7 +23,8 @@ use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures, pattern_for};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
 use crate::store::test_output::{
-    TEXT_MAX, crash, first_line, is_progress, kind_with_causes, line_after_exception, messages, signal,
+    TEXT_MAX, crash, earlier_failures, first_line, is_progress, kind_with_causes, line_after_exception, messages,
+    signal,
 };
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
@@ -219,11 +220,7 @@ impl Results {
         }
         if execution.is_load() {
             // Doubts come first, so that none is left out of the op.
-            others.sort_by_cached_key(|(name, failure)| {
-                let is_harmless = failure.kind == FailureKind::Connection
-                    || is_accepted(&execution.test, name, &failure.cause, failure);
-                (is_harmless, failure.kind)
-            });
+            others.sort_by_cached_key(|(name, failure)| (is_harmless(&execution.test, name, failure), failure.kind));
         }
 
         let mut cases = Vec::new();
@@ -277,6 +274,16 @@ impl Results {
             failure.cause = line;
         }
 
+        if execution.junit.is_none() && is_harmless(&execution.test, "", &failure) {
+            for (message, kind) in earlier_failures(output) {
+                let earlier = CaseFailure { kind, cause: first_line(&message), ..failure.clone() };
+                if !is_harmless(&execution.test, "", &earlier) {
+                    failure = earlier;
+                    break;
+                }
+            }
+        }
+
         // Without a report or a matching message, any other line may match `fail-on`.
         let mut counts = matches_fail_on(&execution.test, "", &failure);
         if !counts
@@ -315,6 +322,11 @@ impl Results {
             });
         }
     }
+}
+
+/// Whether a failure of load is no doubt.
+fn is_harmless(test: &TestLayout, case: &str, failure: &CaseFailure) -> bool {
+    failure.kind == FailureKind::Connection || is_accepted(test, case, &failure.cause, failure)
 }
 
 /// Whether a `may-fail` pattern matches a failure with this message. Other lines of the output don't count, because they

@@ -416,7 +416,10 @@ impl RealSystem {
             placeholders =
                 placeholders.with_list("kinds", &Vec::from_iter(kinds.iter().map(|kind| (*kind).to_owned())));
             base.insert("TEMBLOR_KINDS".to_owned(), kinds.join(","));
-            // The heal kills a background test, and the lines that it has printed by then are its evidence.
+        }
+        // The heal kills a background test, and the lines that it has printed by then are its evidence. The last line of
+        // load says why it failed, so a buffer must not put earlier ones after it.
+        if test.is_background() || test.when == When::During && !self.description.has_suite() {
             base.insert("PYTHONUNBUFFERED".to_owned(), "1".to_owned());
         }
         base.extend(self.sdk_environment(logs, node, &format!("{name}@{id}")));
