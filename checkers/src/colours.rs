@@ -4,8 +4,14 @@
 
 use std::borrow::Cow;
 
+/// How rsyslog writes the beginning of a sequence.
+const SYSLOG_ESCAPE: &str = "#033[";
+
 /// A text without the escape sequences that set colours or move the cursor (ECMA-48).
 pub fn without_colours(text: &str) -> Cow<'_, str> {
+    if text.contains(SYSLOG_ESCAPE) {
+        return without_colours(&text.replace(SYSLOG_ESCAPE, "\x1b[")).into_owned().into();
+    }
     let Some(escape) = memchr::memchr(0x1b, text.as_bytes()) else { return text.into() };
     let mut plain = text[..escape].to_owned();
     for sequence in text[escape + 1..].split('\x1b') {

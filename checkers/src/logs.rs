@@ -96,6 +96,12 @@ pub struct Summary {
     /// Whether the logs are files from a run that temblor did not make.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub of_files: bool,
+    /// Whether the user says that those files begin with their programs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub are_whole: bool,
+    /// By node, if those files have timestamps: the time of its last line.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_lines_ns: BTreeMap<String, u64>,
     /// How many delivered messages have no broadcast in any log, which only a [`GAP`] can explain.
     #[serde(skip_serializing_if = "is_zero")]
     pub in_gaps: u64,

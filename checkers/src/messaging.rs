@@ -134,6 +134,23 @@ impl Messaging {
         self.subscriptions.conflict(property)
     }
 
+    /// Two nodes that share an MQTT subscription but are not in one consumer group, and its filter. Each would seem to
+    /// lack the messages of the other.
+    pub fn undeclared_sharing(&self) -> Option<([&str; 2], &str)> {
+        let mut first_nodes = BTreeMap::new();
+        for (node, filters) in &self.subscribes {
+            for filter in filters.iter().filter(|filter| filter.starts_with("$share/")) {
+                let first = *first_nodes.entry(filter).or_insert(node);
+                let is_declared =
+                    self.consumer_groups.iter().any(|group| group.contains(first) && group.contains(node));
+                if first != node && !is_declared {
+                    return Some(([first, node], filter));
+                }
+            }
+        }
+        None
+    }
+
     /// Whether the messages of one group may arrive in another.
     pub(crate) fn has_route(&self, from: &str, to: &str) -> bool {
         let routes = self.routes.iter().filter(|(filter, _)| self.wildcards.matches(filter, from));

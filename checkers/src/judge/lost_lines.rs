@@ -47,9 +47,14 @@ impl Judge {
         log.last_cut = Some(self.last.index);
         log.busy_threads_at_kill.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
 
-        // Only a run that monitors its logs records which daemon's log has lost lines.
+        // Only a run that monitors its logs records which daemon's log has lost lines. In log files with timestamps,
+        // the cut has the time of the program's last line.
         let logs = &self.ledger.logs;
-        if logs.monitor.is_some() && logs.declares_at(LEADER, node) && !intact.iter().any(|key| key == LEADER) {
+        let has_timestamps = self.ledger.guarantees.as_ref().is_some_and(|all| all.clock_skew_us.is_some());
+        if (logs.monitor.is_some() || has_timestamps)
+            && logs.declares_at(LEADER, node)
+            && !intact.iter().any(|key| key == LEADER)
+        {
             self.report(node, ReportContent::LeaderLogCut);
         }
 

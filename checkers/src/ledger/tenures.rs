@@ -78,6 +78,15 @@ impl Ledger {
         self.guarantees.as_ref().map_or(LEADER_OVERLAP_DEFAULT_US * 1_000, Guarantees::leader_overlap_ns)
     }
 
+    /// How far the times of different nodes may be off, in ns; `None` for log files without a common clock.
+    pub(crate) fn clock_skew_ns(&self) -> Option<u64> {
+        match self.guarantees.as_ref().and_then(|guarantees| guarantees.clock_skew_us) {
+            Some(us) => Some(us.saturating_mul(1_000)),
+            None if self.logs.summary.of_files => None,
+            None => Some(0),
+        }
+    }
+
     /// Updates the tenures with a report.
     pub(crate) fn record_tenure(&mut self, report: &NodeReport) {
         let NodeReport { node, at, .. } = *report;

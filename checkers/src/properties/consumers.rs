@@ -5,6 +5,7 @@
 //! order without the sender's log.
 
 mod duplicates;
+mod rewinds;
 mod skips;
 mod swaps;
 
@@ -27,6 +28,8 @@ struct Receiver {
     members: Vec<Node>,
     /// The deliveries of all members, in the order of their lines.
     deliveries: Vec<MemberDelivery>,
+    /// The offset with which the logs begin, if earlier deliveries may precede them.
+    first_offset: Option<Item>,
 }
 
 /// One delivery at a member of a [`Receiver`].
@@ -69,9 +72,7 @@ pub(crate) fn extend(property: &str, finding: Finding, end: &HistoryEnd<'_>) -> 
             let receivers = Vec::from_iter(all.map(|members| Receiver::from_offsets(members, ledger)));
 
             let stride = skips::offset_stride(&receivers);
-            let findings = receivers
-                .iter()
-                .map(|receiver| swaps::check(receiver, end).worst(skips::check_offsets(receiver, stride, end)));
+            let findings = receivers.into_iter().map(|receiver| rewinds::check(receiver, stride, end));
             findings.reduce(Finding::worst).unwrap_or(finding)
         }
         FIFO_ORDER => groups.fold(finding, |finding, group| {
@@ -123,24 +124,7 @@ impl Receiver {
 
     fn sorted(members: Vec<Node>, mut deliveries: Vec<MemberDelivery>) -> Self {
         deliveries.sort_by_key(|delivery| delivery.at.index);
-        Self { members, deliveries }
-    }
-
-    /// The lowest offset with which a member's log begins, if the logs may start in the middle of a run. Lower offsets
-    /// may then repeat deliveries from before the logs. Returns `None` if a member jumps from a lower offset past this
-    /// one, which shows that the lower one was no repeat.
-    fn first_offset_of_partial_log(&self, ledger: &Ledger) -> Option<Item> {
-        if !ledger.logs.summary.of_files && !ledger.consumers.has_sessions() {
-            return None;
-        }
-        let items_of = |node: Node| {
-            self.deliveries.iter().filter(move |delivery| delivery.node == node).map(|delivery| delivery.item)
-        };
-        let first = self.members.iter().filter_map(|node| items_of(*node).next()).min()?;
-
-        let mut successive_pairs = self.members.iter().flat_map(|node| items_of(*node).zip(items_of(*node).skip(1)));
-        (matches!(first, Item::Offset(_)) && !successive_pairs.any(|(from, to)| from < first && first < to))
-            .then_some(first)
+        Self { members, deliveries, first_offset: None }
     }
 
     /// `none of a and b delivered`, or `never` for a node by itself.

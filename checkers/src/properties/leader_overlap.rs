@@ -26,8 +26,8 @@ use crate::text::{seconds, shortened};
 
 const NAME: &str = "one-leader-at-a-time";
 const WORKS: &str = "works";
-const NO_CLOCK: &str = "log files have no common clock, so they don't show who led at the same time (let `temblor run` \
-                        start the nodes, or log terms and check one-leader-per-term)";
+const NO_CLOCK: &str = "log files have no common clock, so they don't show who led at the same time (to use their \
+                        timestamps, add --clock-skew with the most by which the clocks differ)";
 
 struct OneLeaderAtATime;
 
@@ -85,7 +85,7 @@ impl Property for OneLeaderAtATime {
         if !end.promises.contains_key(NAME) {
             return finding;
         }
-        if ledger.logs.summary.of_files {
+        if ledger.clock_skew_ns().is_none() {
             return finding.unknown_if_held(Some(NO_CLOCK));
         }
 
@@ -159,7 +159,7 @@ fn activities_by_group<'a>(excuses: &Excuses, end: &HistoryEnd<'a>) -> BTreeMap<
 fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &HistoryEnd<'_>) -> Vec<Activity> {
     let node = tenure.node;
     let ended_ns = tenure.ended_ns().min(end.last.time);
-    let certain_until_ns = if may_lack_end(tenure, end.ledger) { tenure.last_claim.time } else { ended_ns };
+    let certain_until_ns = certain_end_ns(tenure, end).min(ended_ns);
     let activity =
         |times| Activity { node, times, certain_until_ns, began: tenure.began, ended: tenure.ended, works: Vec::new() };
 
@@ -173,6 +173,20 @@ fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &HistoryEnd<'_>
         activities.push(activity(from_ns..ended_ns));
     }
     activities
+}
+
+/// The time until which a node led even if its log has lost lines.
+fn certain_end_ns(tenure: &Tenure, end: &HistoryEnd<'_>) -> u64 {
+    let logs = &end.ledger.logs;
+    if logs.gaps.segment(tenure.node, tenure.ended.map_or(u64::MAX, |at| at.index)) > tenure.last_claim.index {
+        return tenure.last_claim.time;
+    }
+    match logs.summary.last_lines_ns.get(end.name(tenure.node)) {
+        // A leader that crashes logs no step-down, and log files don't show crashes.
+        Some(last_line_ns) if tenure.ended.is_none() && !logs.summary.settled => *last_line_ns,
+        None if may_lack_end(tenure, end.ledger) => tenure.last_claim.time,
+        _ => u64::MAX,
+    }
 }
 
 /// Whether the line in which a leader stepped down may be lost.
@@ -235,12 +249,24 @@ impl Overlap<'_> {
         } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
             finding.unknown_if_held(doubted("the host was busy"))
         } else if !is_too_long(&certain_times, &[&excuses.wrong_clocks, &excuses.busy_host_times]) {
-            finding.unknown_if_held(doubted(
-                "a log may lack its last lines (if they are written at once, set `flushed = true`)",
-            ))
+            finding.unknown_if_held(doubted(self.why_end_is_uncertain(ledger)))
         } else {
             finding.tally.add(None, ViolationKind::Independent, times.start, || proof);
             finding
+        }
+    }
+
+    /// Why one of the nodes may have stopped leading earlier.
+    fn why_end_is_uncertain(&self, ledger: &Ledger) -> &'static str {
+        if [self.first, self.second]
+            .iter()
+            .any(|activity| ledger.logs.gaps.is_after(activity.node, activity.began.index))
+        {
+            "a step-down may be among the missing lines of a log"
+        } else if ledger.logs.summary.of_files {
+            "the log of one ends earlier (if that node crashed, list it in --crashed; if it ran on, add --settled)"
+        } else {
+            "a log may lack its last lines (if they are written at once, set `flushed = true`)"
         }
     }
 
@@ -324,7 +350,10 @@ impl Excuses {
         // A logger on a timer makes a tenure seem to end later than it did.
         let delay_ns = ledger.logs.monitor.as_ref().map_or(0, LogMonitor::longest_delay_ns);
         Self {
-            bound_ns: ledger.leader_overlap_ns().saturating_add(delay_ns),
+            bound_ns: ledger
+                .leader_overlap_ns()
+                .saturating_add(delay_ns)
+                .saturating_add(ledger.clock_skew_ns().unwrap_or(0)),
             suspensions,
             busy_host_times,
             wrong_clocks,

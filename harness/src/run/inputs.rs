@@ -134,6 +134,8 @@ pub enum Input {
     LoggedError { node: usize, error: LoggedError },
     /// The latest error in the logs of a node that is not ready.
     LastError { node: usize, error: Option<String> },
+    /// The log of a node shows that it no longer leads. The line enters the history after the run.
+    SteppedDown(usize),
     /// A process has written a line through the Antithesis SDK, such as an assertion.
     SdkLine { node: usize, process: String, line: Vec<u8> },
     /// The failed calls of this node have left none of its files incomplete.
@@ -253,6 +255,7 @@ impl Input {
                 | Self::Unread { .. }
                 | Self::ExitCause { .. }
                 | Self::LastError { .. }
+                | Self::SteppedDown(_)
                 | Self::DaemonTerminated { .. }
                 | Self::TestFiles { .. }
                 | Self::Traffic(_)

@@ -21,7 +21,8 @@ const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
 /// The first bytes of gzip.
 const GZIP_MAGIC: [u8; 2] = [0x1F, 0x8B];
 /// Compressions that temblor can't read, with their first bytes.
-const OTHER_MAGIC: [(&str, &[u8]); 3] = [("xz", b"\xFD7zX"), ("bzip2", b"BZh"), ("7z", b"7z\xBC\xAF")];
+const OTHER_MAGIC: [(&str, &[u8]); 5] =
+    [("xz", b"\xFD7zX"), ("bzip2", b"BZh"), ("7z", b"7z\xBC\xAF"), ("lz4", b"\x04\x22\x4D\x18"), ("zip", &ZIP_MAGIC)];
 
 /// The content of a file from its beginning. Its first bytes show whether it is compressed, not its name.
 pub(crate) fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {

@@ -160,6 +160,151 @@ const INDEXES: &[Case] = &[
     ("a@18446744073709551615;|b@18446744073709551615;", ". ENTRIES", 1, "index 18446744073709551615"),
 ];
 
+const NEAR_MISSES: &[Case] = &[
+    ("won term 2;|won term Some(2);", ". LEADER", 3, "<term> is Some(2)"),
+    ("won term 2;|won term T2;", ". LEADER", 3, "<term> is T2"),
+    ("won term 2;|won #033[1mterm 2#033[0m;", ". LEADER", 1, "term 2"),
+    ("won term 2;|won term Some(3);", ". LEADER --text 'leader=won term Some(<term>)'", 0, "OK: every"),
+    ("won term 2;won term 3;|won term limit is 2;lost term 2;", ". LEADER", 0, "OK: every"),
+    ("at 1;at v2 of the schema;at 2;", ". OFFSETS", 0, "OK: every"),
+    ("gewählt 2;|gew\u{fffd}hlt 2;", ". --text 'leader=gewählt <term>'", 3, "another encoding"),
+    ("gewählt 2;gewählt 3;|gewollt 2;", ". --text 'leader=gewählt <term>'", 0, "OK: every"),
+    ("won term 2;|PK\u{3}\u{4}", ". LEADER", 5, "compressed with zip"),
+    ("leader is 3;|leader is 3;", ". --text 'follows=leader is <node>'", 2, "needs a `leader` pattern"),
+    ("sent a;sent b;|sent a;|got a;got b;", ". MESSAGES --settled --publishers n1,n2", 3, r#"n1 and n2 both sent "a""#),
+    ("sent a;sent a;sent b;|got a;got b;", ". MESSAGES --settled --publishers n1", 0, "OK: every"),
+    // An acknowledgement doesn't show when its message was sent.
+    (
+        "up;sent b;ok b;ok a;|got a;got b;",
+        ". MESSAGES --text 'acknowledged=ok <id>' --publishers n1 --cut n1:1 --require fifo-order",
+        3,
+        "lines are missing after",
+    ),
+    (
+        "sent a on t;|got a;|idle;",
+        ". --text 'broadcast=sent <id> on <group>' --text 'deliver=got <id>' --wildcards mqtt \
+         --subscribes 'n2=$share/g/t' --subscribes 'n3=$share/g/t'",
+        2,
+        "--consumer-group",
+    ),
+];
+
+const OFFSETS: &[Case] = &[
+    ("at 5;at 4;at 3;at 2;", ". OFFSETS", 3, "keep going back"),
+    ("at 5;at 4;at 3;at 2;", ". OFFSETS --whole", 1, "offset 5 before offset 4"),
+    ("at 7;at 8;at 5;at 6;at 7;at 8;at 9;", ". OFFSETS", 0, "OK: every"),
+    ("at 90;at 91;at 50;at 51;at 0;at 1;", ". OFFSETS", 0, "OK: every"),
+    ("at 90;at 91;at 0;at 1;at 7;", ". OFFSETS", 1, "never the offsets 2 to 6"),
+    ("at 90;at 91;at 0;at 2;at 1;at 3;", ". OFFSETS", 1, "offset 2 before offset 1"),
+    ("at 7;at 8;at 3;at 4;at 7;at 8;", ". OFFSETS", 1, "never the offsets 5 to 6"),
+];
+
+const RECORDS: &[Case] = &[
+    (r#"[{"at":1},{"at":2}];[{"at":3}, {"x":0,"at":4}];{"at":5} {"at":6};{"at":7};"#, ". RECORDS", 0, "deliver 7"),
+    (r#"[{"at":1},{"at":3},{"at":2}];"#, ". RECORDS", 1, "offset 3 before offset 2"),
+    (r#"{"z":[{"a":[{"at":1}]},{"at":2}],"a":{"b":[{"at":3}]}};"#, ". RECORDS", 0, "deliver 3"),
+    (r#"{"log":"[{\"at\":1},{\"at\":2},{\"at\":4}]\n"};"#, ". RECORDS", 1, "never offset 3"),
+    (r#"[{"at":1},{"at":2},{"a;[{"at":4}];"#, ". RECORDS", 3, "not valid JSON"),
+    (
+        r#"{"t":"a","all":[1,2]};{"t":"b","all":[9]};{"t":"a","all":[3]};"#,
+        r#". --text 'deliver={"t":<group>,"all":[<pos>]}'"#,
+        0,
+        "deliver 4",
+    ),
+    (
+        r#"[{"sent":"a"},{"got":"a"},{"sent":"b"},{"got":"b"}];|[{"got":"b"},{"got":"a"}];"#,
+        r#". --text 'broadcast={"sent":<id>}' --text 'deliver={"got":<id>}' --require causal-order"#,
+        1,
+        "VIOLATION of causal-order",
+    ),
+    (
+        r#"{"t":"a","p":0,"at":5};{"t":"b","p":0,"at":1};{"t":"a","p":0,"at":6};{"t":"a","p":1,"at":1};{"t":"a","p":0,"at":8};"#,
+        r#". --text 'deliver={"t":<group>,"p":<group>,"at":<pos>}'"#,
+        1,
+        r#"in group "a/0", n1 delivered offset 8"#,
+    ),
+    (
+        "t=a p=0 at 5;t=b p=0 at 9;t=a p=0 at 6;t=a p=0 at 8;",
+        ". --text 'deliver=t=<group> p=<group> at <pos>'",
+        1,
+        r#""a/0""#,
+    ),
+];
+
+const CLOCKS: &[Case] = &[
+    ("1700000060000 at 3;1700000050000 at 2;1700000040000 at 1;", ". OFFSETS", 2, "newest lines first"),
+    (
+        r#"{"ts":1700000060,"at":3};{"ts":1700000050,"at":2};{"ts":1700000040,"at":1};"#,
+        ". RECORDS",
+        2,
+        "newest lines first",
+    ),
+    (
+        "1/9/2027 1:00:00 PM at 3;1/9/2027 9:05:00 AM at 2;1/9/2027 9:04:00 AM at 1;",
+        ". OFFSETS",
+        2,
+        "newest lines first",
+    ),
+    ("10:00:01 active;10:03:00 idle;|10:01:00 active;10:02:15 standby;", ". ACTIVE", 3, "add --clock-skew"),
+    (
+        "10:00:01 active;10:03:00 idle;|10:01:00 active;10:02:15 standby;",
+        ". ACTIVE --clock-skew 1",
+        1,
+        "both led for 75",
+    ),
+    // The overlap may be 1 s, and the skew.
+    (
+        "10:00:01.0 active;10:01:02.9 standby;|10:01:00.0 active;10:02:00.0 idle;",
+        ". ACTIVE --clock-skew 2",
+        0,
+        "OK: every",
+    ),
+    (
+        "10:00:01.0 active;10:01:03.1 standby;|10:01:00.0 active;10:02:00.0 idle;",
+        ". ACTIVE --clock-skew 2",
+        1,
+        "both led",
+    ),
+    (
+        "2027-01-09T11:00:01+01:00 active;2027-01-09T11:01:00+01:00 standby;|2027-01-09T10:01:00Z active;2027-01-09T12:00:00Z idle;",
+        ". ACTIVE --clock-skew 0",
+        0,
+        "OK: every",
+    ),
+    // A leader that crashes logs nothing more.
+    ("10:00:01 active;|10:01:00 active;10:02:15 standby;", ". ACTIVE --clock-skew 1", 3, "list it in --crashed"),
+    ("10:00:01 active;|10:01:00 active;10:02:15 standby;", ". ACTIVE --clock-skew 1 --crashed n1", 0, "OK: every"),
+    ("10:00:01 active;|10:01:00 active;10:02:15 standby;", ". ACTIVE --clock-skew 1 --settled", 1, "both led for 75"),
+    (
+        "10:00:01 active;10:01:30 idle;|10:01:00 active;10:02:15 standby;",
+        ". ACTIVE --clock-skew 1 --crashed n1",
+        1,
+        "both led for 30",
+    ),
+    (
+        "10:00:00 up;10:00:01 active;10:03:00 up;|10:00:00 up;10:01:00 active;10:02:15 standby;",
+        ". ACTIVE --clock-skew 1 --text start=up",
+        0,
+        "OK: every",
+    ),
+    ("10:00:01 active;standby;|10:01:00 active;", ". ACTIVE --clock-skew 1", 3, "no timestamp"),
+    ("10:00:09 active;10:00:01 standby;|10:01:00 active;", ". ACTIVE --clock-skew 1", 3, "goes back"),
+    ("Jan  9 10:00:01 active;|2027-01-09 10:01:00 active;", ". ACTIVE --clock-skew 1", 3, "can't be compared"),
+    // The order between workers.
+    (
+        "10:00:01.0 at 1;10:00:05.0 at 2;|10:00:02.0 at 3;",
+        ". OFFSETS --consumer-group n1,n2 --clock-skew 2",
+        1,
+        "before n1",
+    ),
+    (
+        "10:00:01.0 at 1;10:00:05.0 at 2;|10:00:02.0 at 3;",
+        ". OFFSETS --consumer-group n1,n2 --clock-skew 3",
+        0,
+        "OK: every",
+    ),
+];
+
 fn shell(logs: &str, line: &str) -> Ended {
     let temblor = Temblor::new();
     std::fs::create_dir(temblor.file("logs")).unwrap();
@@ -168,6 +313,9 @@ fn shell(logs: &str, line: &str) -> Ended {
     }
     let line = line
         .replace("LEADER", "--text 'leader=won term <term>'")
+        .replace("OFFSETS", "--text 'deliver=at <pos>'")
+        .replace("RECORDS", r#"--text 'deliver={"at":<pos>}'"#)
+        .replace("ACTIVE", "--text leader=active --text steps-down=standby --require one-leader-at-a-time")
         .replace("FOLLOWS", "--text 'follows=<node> leads <term>'")
         .replace("MESSAGES", "--text 'broadcast=sent <id>' --text 'deliver=got <id>'")
         .replace("ENTRIES", "--text 'deliver=<entry>@<pos>' --text 'installed=snapshot <pos>' --text 'state=hash <hash> <pos>' --text start=up");
@@ -176,9 +324,11 @@ fn shell(logs: &str, line: &str) -> Ended {
 
 #[apply(trial!)]
 fn each_set_of_logs_has_its_verdict() {
-    for (logs, arguments, code, text) in FORMS.iter().chain(EXCERPTS).chain(NAMES).chain(INDEXES) {
+    for (logs, arguments, code, text) in
+        [FORMS, EXCERPTS, NAMES, INDEXES, NEAR_MISSES, OFFSETS, RECORDS, CLOCKS].concat()
+    {
         let ended = shell(logs, &format!("temblor check {arguments}"));
-        assert_eq!(ended.code, Some(*code), "{logs} {arguments}: {}", ended.said());
+        assert_eq!(ended.code, Some(code), "{logs} {arguments}: {}", ended.said());
         assert_says(&ended, text);
     }
 }

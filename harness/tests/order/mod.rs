@@ -8,6 +8,7 @@ mod cuts;
 mod demands;
 mod files;
 mod forms;
+mod leaders;
 mod leases;
 mod logs;
 mod messaging;
@@ -16,6 +17,7 @@ mod oracle;
 mod printer;
 mod promises;
 mod replicated;
+mod rotations;
 mod sends;
 mod templates;
 

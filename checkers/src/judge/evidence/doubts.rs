@@ -38,6 +38,14 @@ impl Evidence<'_> {
         {
             return Some(why);
         }
+        if feed.is_of_messages()
+            && let Some(guarantees) = &ledger.guarantees
+            && let Some(([first, second], filter)) = guarantees.messaging.undeclared_sharing()
+        {
+            return Some(format!(
+                "{first} and {second} share the messages of {filter} (list their role in `consumer-groups`)"
+            ));
+        }
         if checker.kind == PropertyKind::Liveness && ledger.service.unstarted.is_some() {
             return Some("the system never started".to_owned());
         }

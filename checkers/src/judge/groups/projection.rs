@@ -144,8 +144,9 @@ impl Projection<'_> {
         judge.is_group_disturbed = ids.any(|id| full_ledger.disturbed.contains(id.at()));
 
         if let Some(guarantees) = &full_ledger.guarantees {
-            // The checkers of messages only need to know that this is a real system.
-            judge.ledger.guarantees = Some(Guarantees::default());
+            // The checkers of messages only need to know that this is a real system, and whether its times compare.
+            let clock_skew_us = guarantees.clock_skew_us;
+            judge.ledger.guarantees = Some(Guarantees { clock_skew_us, ..Guarantees::default() });
             judge.ledger.logs.declare(&guarantees.logs, &self.recording.names);
         }
         judge.ledger.declare(self.messaging, &self.recording.names);

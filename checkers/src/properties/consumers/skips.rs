@@ -137,10 +137,7 @@ fn skipped_offsets(receiver: &Receiver, stride: u64, ledger: &Ledger) -> Vec<Ski
     let last_snapshot_offset =
         reports.filter(|report| report.kind == ApplyKind::Snapshot).map(|report| report.index).max();
 
-    let mut firsts = first_deliveries(receiver);
-    if let Some(Item::Offset(first)) = receiver.first_offset_of_partial_log(ledger) {
-        firsts = firsts.split_off(&first);
-    }
+    let firsts = first_deliveries(receiver);
     let mut ranges = Vec::new();
     for ((&from, &earlier), (&to, &later)) in firsts.iter().zip(firsts.iter().skip(1)) {
         let count = (to - from - 1) / stride;

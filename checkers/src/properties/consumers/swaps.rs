@@ -1,7 +1,7 @@
 //! Finds the messages that a receiver first delivered after a later one of their sender.
 //!
 //! Each node's log has an order. The order between the members of a consumer group comes from the arrival of their
-//! lines, so it needs a run's clock and logs that are not buffered.
+//! lines, so it needs a common clock and logs that are not buffered.
 
 use std::collections::BTreeMap;
 
@@ -46,14 +46,11 @@ struct Watermarks(BTreeMap<Option<Node>, (u64, MemberDelivery)>);
 pub(super) fn check(receiver: &Receiver, end: &HistoryEnd<'_>) -> Finding {
     let ledger = end.ledger;
     let order_checks = check_each_item(receiver, ledger);
-    let first_logged_offset = receiver.first_offset_of_partial_log(ledger);
 
     let mut finding = Finding::of_safety(Tally::new(), order_checks.len().saturating_sub(1) as u64);
     let mut absences = Absences::default();
     let mut too_close = 0;
-    for order_check in
-        order_checks.values().filter(|other| first_logged_offset.is_none_or(|first| other.late.item > first))
-    {
+    for order_check in order_checks.values().filter(|other| Some(other.late.item) != receiver.first_offset) {
         match order_check.lateness {
             Lateness::InOrder => {}
             Lateness::TooClose => too_close += 1,
@@ -82,8 +79,9 @@ fn lacks_clock(receiver: &Receiver, end: &HistoryEnd<'_>) -> Option<String> {
     let first = receiver.deliveries.first()?.node;
     receiver.deliveries.iter().find(|delivery| delivery.node != first)?;
 
-    if end.ledger.logs.summary.of_files {
-        return Some("log files have no common clock, so they don't show the order between consumers".to_owned());
+    if end.ledger.clock_skew_ns().is_none() {
+        let why = "log files have no common clock, so they don't show the order between consumers";
+        return Some(format!("{why} (to use their timestamps, add --clock-skew)"));
     }
     let buffered = receiver.members.iter().find(|node| end.ledger.is_buffered(**node))?;
     Some(format!(
@@ -100,16 +98,17 @@ fn check_each_item(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Order
     let mut arrived = Watermarks::default();
     let mut clearly_arrived = Watermarks::default();
     let mut pending = receiver.deliveries.iter().peekable();
+    let margin_ns = POLLING_NS.saturating_add(ledger.clock_skew_ns().unwrap_or(0));
 
     let mut order_checks: BTreeMap<Item, OrderCheck> = BTreeMap::new();
     for &late in &receiver.deliveries {
-        while let Some(earlier) = pending.next_if(|earlier| earlier.at.time.saturating_add(POLLING_NS) < late.at.time) {
+        while let Some(earlier) = pending.next_if(|earlier| earlier.at.time.saturating_add(margin_ns) < late.at.time) {
             clearly_arrived.raise(*earlier, ledger);
         }
 
         // One node's log proves an order by itself. Between members, the lines must have arrived far enough apart.
         let own_deliveries = by_node.entry(late.node).or_default();
-        let has_clock = !ledger.logs.summary.of_files && !ledger.is_buffered(late.node);
+        let has_clock = ledger.clock_skew_ns().is_some() && !ledger.is_buffered(late.node);
         let (lateness, early) = if let Some(early) = own_deliveries.ahead_of(late, ledger) {
             (Lateness::Proven, early)
         } else if has_clock && let Some(early) = clearly_arrived.ahead_of(late, ledger) {

@@ -7,6 +7,7 @@ use clap::Args;
 use temblor_checkers::messaging::{Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::Options;
 
+use crate::config::durations::parse_us;
 use crate::host::exit::usage;
 use crate::store::event_logs::files::{Cut, Settings, are_of_course};
 use crate::store::event_logs::texts::PatternKey;
@@ -66,6 +67,9 @@ pub(crate) struct LogArgs {
     /// Assume that the system had time to settle, and check liveness too
     #[arg(long)]
     settled: bool,
+    /// Use the timestamps of the lines. The clocks that wrote them differ by at most this, such as 100ms
+    #[arg(long, value_name = "DURATION", value_parser = parse_us)]
+    clock_skew: Option<u64>,
 }
 
 impl LogArgs {
@@ -87,8 +91,10 @@ impl LogArgs {
             cut,
             whole,
             settled,
+            clock_skew,
         } = self;
         let is_described = !publishers.is_empty() || !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
+        let is_described = is_described || clock_skew.is_some();
         let has_rules = !subscribes.is_empty() || subscriptions.is_some() || redelivery.is_some();
         let has_rules =
             has_rules || wildcards.is_some() || !route.is_empty() || !consumer_group.is_empty() || *restart_forgets;
@@ -113,6 +119,7 @@ impl LogArgs {
             cut,
             whole,
             settled,
+            clock_skew,
         } = self;
         let mut words = Vec::new();
         for (key, pattern) in text {
@@ -132,6 +139,7 @@ impl LogArgs {
         words.extend(whole.then(|| "--whole".to_owned()));
         words.extend(logs.then(|| "--logs".to_owned()));
         words.extend(settled.then(|| "--settled".to_owned()));
+        words.extend(clock_skew.map(|us| format!("--clock-skew={us}us")));
         words
     }
 
@@ -150,6 +158,7 @@ impl LogArgs {
             cuts: self.cut.clone(),
             are_whole: self.whole,
             is_settled: self.settled,
+            clock_skew_us: self.clock_skew,
             options: options.clone(),
             ..Settings::default()
         };

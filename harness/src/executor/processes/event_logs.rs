@@ -151,7 +151,8 @@ impl ProcessExecutor<'_> {
         self.log_collector.quotes.link_term(quote, node, &line_match);
         // A flaw is a field that can't be parsed. A flawed line can trigger a fault only if it has no term (`number`):
         // a claim whose term is unreadable still shows who leads.
-        if !self.log_collector.is_run_over && (line_match.flaw.is_none() || line_match.number.is_none()) {
+        let can_trigger = line_match.flaw.is_none() || line_match.number.is_none() && !line_match.is_near_miss;
+        if !self.log_collector.is_run_over && can_trigger {
             self.report_trigger(node, &line_match, quote);
         }
         if let Some(flaw) = &line_match.flaw {
@@ -168,8 +169,8 @@ impl ProcessExecutor<'_> {
             if self.log_collector.logs_with_start.insert((node, log_index)) {
                 return;
             }
-            self.record_log_gap(node, daemon, None);
-            // `record_log_gap` has removed this entry, but the restarted program has already logged its start.
+            self.record_log_cut(node, daemon, None);
+            // `record_log_cut` has removed this entry, but the restarted program has already logged its start.
             self.log_collector.logs_with_start.insert((node, log_index));
         }
         // Each role holds its own elections, so the conductor adds the node's role to the election's group.
@@ -198,13 +199,17 @@ impl ProcessExecutor<'_> {
         self.log_collector.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
     }
 
-    /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
+    /// Reports at once the events that can trigger a fault: a claim to lead or its end, or a snapshot that advances its node.
     fn report_trigger(&mut self, node: usize, line_match: &LineMatch, quote: u32) {
         let mut advances_node = false;
         if let Some(index) = line_match.index {
             let highest = self.log_collector.highest_indexes.entry(node).or_default();
             advances_node = index > *highest;
             *highest = index.max(*highest);
+        }
+
+        if self.log_collector.events.as_ref().is_some_and(|events| events.ends_claim(node, line_match)) {
+            return self.report(Input::SteppedDown(node));
         }
 
         let indication = match (line_match.key, line_match.number) {
@@ -254,9 +259,19 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Records that lines of this daemon may be missing here, and more will follow. `busy_threads` is `None` unless the
-    /// daemon has ended.
-    pub(super) fn record_log_gap(&mut self, node: usize, daemon: usize, busy_threads: Option<u64>) {
+    /// Records that lines of a daemon may be missing here, although it went on.
+    pub(super) fn record_missing_lines(&mut self, node: usize, daemon: Option<usize>) {
+        let at = self.arrival_now();
+        if self.logging_daemons(node).iter().any(|logging| Some(logging.position) == daemon)
+            && let Some(events) = &mut self.log_collector.events
+        {
+            events.add_gap(node, at);
+        }
+    }
+
+    /// Records that this daemon has ended, and may have lost its last lines. More will follow. `busy_threads` is `None`
+    /// unless temblor saw it end.
+    pub(super) fn record_log_cut(&mut self, node: usize, daemon: usize, busy_threads: Option<u64>) {
         let daemons = Vec::from_iter(self.logging_daemons(node).iter().map(|daemon| daemon.position));
         if !daemons.contains(&daemon) {
             return;
@@ -315,7 +330,7 @@ impl ProcessExecutor<'_> {
                 log.skip(self.disks.of(node));
             }
         }
-        self.record_log_gap(node, daemon, busy_threads);
+        self.record_log_cut(node, daemon, busy_threads);
     }
 
     /// Reads what the other nodes have logged before a gap in this one's log. A send that is read later came after the

@@ -86,12 +86,7 @@ impl ProcessExecutor<'_> {
                 LogEvent::LineMatch(matched) => {
                     self.record_match(node, daemon.expect("only daemons have texts"), log_index, *matched)
                 }
-                // The file was replaced, so lines may be missing.
-                LogEvent::Rotated => {
-                    if let Some(daemon) = daemon {
-                        self.record_log_gap(node, daemon, None);
-                    }
-                }
+                LogEvent::Gap => self.record_missing_lines(node, daemon),
                 LogEvent::Utf16 => {
                     let path = self.node_handles[node].logs[log_index].1.path();
                     self.log_in_utf16.get_or_insert_with(|| path.to_owned());

@@ -1,4 +1,4 @@
-//! The nodes as a cluster: which are members, which lead, which take requests, and which node a name in the plan means.
+//! The nodes as a cluster: which are members, which take requests, and which node a name in the plan means.
 
 use super::Nodes;
 use super::state::MemberState;
@@ -45,11 +45,6 @@ impl Nodes {
         is_judged
             && state.membership == MemberState::Joining
             && (state.crashes_in_join.len() > 1 || state.has_memory_error)
-    }
-
-    /// The node that last claimed to lead the role at this position.
-    pub(in crate::run) fn leader_of(&self, role: usize) -> Option<usize> {
-        self.leaders.get(&role).map(|(_, node)| *node)
     }
 
     /// The node that a name in an operation or a fault means now.

@@ -3,6 +3,7 @@
 mod cluster;
 mod crashes;
 mod excuses;
+mod leaders;
 mod lifecycle;
 mod logged_errors;
 mod offers;
@@ -31,6 +32,8 @@ pub(crate) struct Nodes {
     pub(super) members: MemberView,
     /// The latest claim to lead each role, as `(term, node)`. Claims without a term are numbered in their order.
     pub leaders: BTreeMap<usize, (u64, usize)>,
+    /// By node: its latest claim, unless its log shows that it has stepped down since.
+    standing_claims: BTreeMap<usize, leaders::Claim>,
     /// The kinds of events that nodes announced they would report, and those they did report.
     pub(super) offers: Offers,
     /// For each role, the two nodes whose names have changed places. A plan can't know who will lead, so a scene may
@@ -50,6 +53,7 @@ impl Nodes {
             states: (0..count).map(state_of).collect(),
             members: MemberView::default(),
             leaders: BTreeMap::new(),
+            standing_claims: BTreeMap::new(),
             offers: Offers::default(),
             swapped: BTreeMap::new(),
             excused_exits: Vec::new(),

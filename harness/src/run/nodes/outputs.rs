@@ -58,21 +58,6 @@ impl Nodes {
         kind == INSTALLED && advances_node
     }
 
-    /// Records a node's claim to lead its role. Returns the claim's ordinal, and whether it shows a new election.
-    pub(in crate::run) fn record_claim(&mut self, node: usize, term: Option<u64>, run: &Run<'_>) -> (u64, bool) {
-        let role = run.layout.role_of(node);
-        let latest = self.leaders.get(&role).copied();
-
-        // Claims are ordered by their terms. One without a term counts as the next.
-        let ordinal = term.unwrap_or(latest.map_or(1, |(ordinal, _)| ordinal + 1));
-
-        // Without terms, a leader that repeats its claim looks like one that was elected again.
-        let is_new_election = latest
-            .is_none_or(|(latest_ordinal, leader)| ordinal > latest_ordinal && (term.is_some() || leader != node));
-        self.leaders.insert(role, latest.unwrap_or((ordinal, node)).max((ordinal, node)));
-        (ordinal, is_new_election)
-    }
-
     /// Counts a delivery, which meets an obligation and may trigger entries of the plan.
     pub(in crate::run) fn handle_delivery(
         &mut self,

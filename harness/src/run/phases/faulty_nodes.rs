@@ -148,6 +148,5 @@ fn lacks_logged_leader(run: &Run<'_>, nodes: &Nodes) -> bool {
     if !judges(run.task.header, "eventual-leadership") || !run.guarantees.logs.contains_key("leader") {
         return false;
     }
-    // `leaders` has the latest claim to lead each group of nodes, as its term and its node.
-    nodes.leaders.is_empty() || nodes.leaders.values().any(|(_, leader)| !nodes.is_reachable_member(*leader))
+    nodes.lacks_reachable_leader(run)
 }

@@ -17,6 +17,14 @@ impl LineMatch {
 }
 
 impl EventLogs {
+    /// Whether a line shows that its node leads no more. With groups, it may still lead another.
+    pub(crate) fn ends_claim(&self, node: usize, matched: &LineMatch) -> bool {
+        let leader = matched.node.as_ref().and_then(|name| self.node_called(name));
+        let steps_down =
+            matched.key == PatternKey::StepsDown || matched.key == PatternKey::Follows && leader != Some(node);
+        steps_down && matched.group.is_none()
+    }
+
     /// The op for a node's line about a vote or a leader; `None` if the line says nothing usable.
     pub(super) fn election_op(&mut self, node: usize, matched: &LineMatch) -> Option<Op> {
         let mut value = matched.claim();

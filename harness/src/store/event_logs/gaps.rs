@@ -1,7 +1,6 @@
 //! Marks where a log lacks lines although its program went on, and finds the signs that a log lacks its beginning.
 //!
-//! Only log files that a user supplies can have such gaps. These methods work on the nodes' events, before they become
-//! ops.
+//! In a run, only a rotation leaves such a gap. These methods work on the nodes' events, before they become ops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,10 +24,10 @@ pub(super) enum LateBeginning {
 
 impl EventLogs {
     /// Records that lines of a node are missing after those that it has by now.
-    pub(super) fn add_gap(&mut self, node: usize) {
+    pub(crate) fn add_gap(&mut self, node: usize, at: Arrival) {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
         if segment.events.last().is_none_or(|last| last.kind != EventKind::Gap) {
-            segment.events.push(Event::gap());
+            segment.events.push(Event { at, ..Event::gap() });
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::texts::{ANY, PatternKey};
+use super::texts::{ANY, GROUP, PatternKey};
 use crate::host::text::{clipped, counted};
 
 /// The most lines to search for the closest one.
@@ -124,7 +124,9 @@ impl PatternMatches {
         if let Some(tag) = tags(&self.text).find(|tag| !known.contains(&&*tag.replace(":hex", ""))) {
             text += &format!("; {tag} is not a placeholder (`{name}` has {})", known.join(", "));
         }
-        if let Some(tag) = self.key.placeholders().iter().find(|tag| self.text.matches(**tag).count() > 1) {
+        if let Some(tag) =
+            self.key.placeholders().iter().find(|tag| **tag != GROUP && self.text.matches(**tag).count() > 1)
+        {
             text += &format!("; only the first {tag} is a placeholder");
         }
         match (self.closest_score, &self.closest_line) {

@@ -23,7 +23,7 @@ use super::senders::Sender;
 use super::sends::mark_retries;
 use super::texts::PatternKey;
 use super::{
-    Arrival, Ending, Event, EventKind, EventLogs, HashMap, HashSet, LogSegment, MessageIndex, Op, OrderPromises, Symbol,
+    Arrival, Ending, Event, EventKind, EventLogs, HashMap, LogSegment, MessageIndex, Op, OrderPromises, Symbol,
 };
 
 /// What identifies a message: its number or the symbol of its id, and the scope in which that is unique.
@@ -76,8 +76,8 @@ struct MessageResolver<'a> {
     /// The messages that have been identified so far, and the index of each among them.
     messages: Vec<MessageName>,
     indexes: HashMap<MessageName, MessageIndex>,
-    /// The messages whose `broadcast` line has been seen. The line of an outcome may come first.
-    has_broadcast: HashSet<MessageIndex>,
+    /// By message whose `broadcast` line has been seen: the node that logged it. The line of an outcome may come first.
+    broadcasters: HashMap<MessageIndex, usize>,
     groups: HashMap<MessageIndex, Symbol>,
     /// By node and segment: the broadcasts whose lines were lost there, by their numbers.
     unlogged: BTreeMap<(usize, usize), BTreeMap<u64, MessageIndex>>,
@@ -123,7 +123,7 @@ impl EventLogs {
             nodes_by_symbol: HashMap::default(),
             indexes: HashMap::default(),
             messages: Vec::new(),
-            has_broadcast: HashSet::default(),
+            broadcasters: HashMap::default(),
             unlogged: BTreeMap::new(),
             has_unsent_delivery: false,
             unplaced: BTreeSet::new(),
@@ -245,7 +245,11 @@ impl MessageResolver<'_> {
                 };
                 let name = self.name(node, epoch, *message_key);
                 let (message, _) = self.intern_message(name);
-                let is_new = self.has_broadcast.insert(message);
+                let is_new = !self.broadcasters.contains_key(&message);
+                let first_node = *self.broadcasters.entry(message).or_insert(node);
+                if first_node != node && !self.has_requests {
+                    self.note_shared_id(name, [first_node, node]);
+                }
                 // A repeated broadcast is a retransmission. Only an id from an earlier segment may also be a new
                 // message that reuses it.
                 let is_from_other_segment = !is_new && message < first_message_of_segment;
@@ -261,6 +265,17 @@ impl MessageResolver<'_> {
                 is_new
             });
         }
+    }
+
+    /// Records that two nodes have sent the same id. A delivery of either message would hide the loss of the other.
+    fn note_shared_id(&mut self, name: MessageName, nodes: [usize; 2]) {
+        if self.logs.summary.skipped.contains_key(PatternKey::Broadcast.name()) {
+            return;
+        }
+        let id = self.logs.id_of(name);
+        let [first, second] = nodes.map(|node| &self.logs.nodes[node].name);
+        let advice = "give each message a unique <id>, or add <sender> to the `deliver` pattern";
+        self.logs.skip(PatternKey::Broadcast, format!("{first} and {second} both sent {id:?} ({advice})"));
     }
 
     /// Records the first id that may stand for two different messages.

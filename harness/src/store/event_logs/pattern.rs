@@ -12,11 +12,13 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 
 use super::numbers;
-use super::texts::{ANY, LineMatch, PatternKey, SELF};
+use super::texts::{ANY, GROUP, LineMatch, PatternKey, SELF};
 use crate::host::info;
 
 /// The longest name, id or entry that is kept whole, in characters.
 const WORD_MAX: usize = 1_000;
+/// The longest word that may be a number in disguise, in characters.
+const ODD_NUMBER_MAX: usize = 64;
 
 /// A compiled pattern.
 #[derive(Debug)]
@@ -60,11 +62,20 @@ enum Coverage {
     Whole,
 }
 
+/// What a placeholder for a number matches.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Numbers {
+    Plain,
+    /// Also a word around digits, such as `Some(2)`, which gives the match a flaw.
+    Odd,
+}
+
 /// One attempt to match a line.
 struct MatchAttempt<'a> {
     pattern: &'a Pattern,
     line: &'a str,
     coverage: Coverage,
+    numbers: Numbers,
     /// Receives the values of the placeholders.
     matched: &'a mut LineMatch,
     /// For each token, starts that are known to fail.
@@ -78,7 +89,7 @@ impl Pattern {
     pub(super) fn new(key: PatternKey, written: &str, text: &str) -> Self {
         let mut tokens = parse(text, key);
         // `<group>` may contain spaces if the pattern begins with plain text, and goes on after it.
-        let group = tokens.iter().position(|token| *token == Token::Word("<group>"));
+        let group = tokens.iter().rposition(|token| *token == Token::Word("<group>"));
         let enclosed =
             group.filter(|at| matches!(tokens[0], Token::Literal(_) | Token::Space) && at + 1 < tokens.len());
         if let Some(at) = enclosed {
@@ -106,9 +117,29 @@ impl Pattern {
 
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `matched`.
     pub(super) fn find(&self, line: &str, matched: &mut LineMatch) -> bool {
+        self.search(line, Numbers::Plain, matched)
+    }
+
+    /// Looks for the pattern with a word such as `Some(2)` in place of a number, and gives `matched` a flaw.
+    pub(super) fn find_with_odd_number(&self, line: &str, matched: &mut LineMatch) -> bool {
+        // A pattern with so little plain text could match by accident.
+        let has_number = self.tokens.iter().any(|token| matches!(token, Token::Number { .. }));
+        has_number && self.keyword.len() > 2 && self.search(line, Numbers::Odd, matched) && matched.flaw.is_some()
+    }
+
+    /// Whether at least two plain words, and nothing else, directly precede a token. Prose seldom has both.
+    fn has_phrase_before(&self, token: usize) -> bool {
+        matches!(
+            self.tokens[..token],
+            [.., Token::Literal(_), Token::Space, Token::Literal(_)]
+                | [.., Token::Literal(_), Token::Space, Token::Literal(_), Token::Space]
+        )
+    }
+
+    fn search(&self, line: &str, numbers: Numbers, matched: &mut LineMatch) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
 
-        let mut attempt = MatchAttempt::new(self, line, Coverage::Part, matched);
+        let mut attempt = MatchAttempt { numbers, ..MatchAttempt::new(self, line, Coverage::Part, matched) };
         // The keyword's first occurrence is the earliest start, if the pattern begins with it.
         let begins_with_keyword = matches!(self.tokens.first(), Some(Token::Literal(text)) if *text == self.keyword);
         let earliest = if begins_with_keyword { keyword } else { 0 };
@@ -162,7 +193,7 @@ fn is_within_word(line: &str, at: usize) -> bool {
     line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// The tokens of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
+/// The tokens of a pattern. A placeholder that its key lacks is plain text, and so is a repeated one, except `<group>`.
 fn parse(mut text: &str, key: PatternKey) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut unused = key.placeholders().to_vec();
@@ -173,7 +204,7 @@ fn parse(mut text: &str, key: PatternKey) -> Vec<Token> {
         let mut length = tag.len();
 
         if let Some(at) = unused.iter().position(|placeholder| *placeholder == name) {
-            tokens.push(match unused.remove(at) {
+            tokens.push(match if name == GROUP { GROUP } else { unused.remove(at) } {
                 placeholder @ ("<term>" | "<number>" | "<pos>") => Token::Number { placeholder, is_hex },
                 placeholder @ "<entry>" => Token::Phrase(placeholder),
                 placeholder => Token::Word(placeholder),
@@ -196,7 +227,15 @@ fn parse(mut text: &str, key: PatternKey) -> Vec<Token> {
 
 impl<'a> MatchAttempt<'a> {
     fn new(pattern: &'a Pattern, line: &'a str, coverage: Coverage, matched: &'a mut LineMatch) -> Self {
-        Self { pattern, line, coverage, matched, failed: vec![0..0; pattern.tokens.len()], quotes: OnceCell::new() }
+        Self {
+            pattern,
+            line,
+            coverage,
+            numbers: Numbers::Plain,
+            matched,
+            failed: vec![0..0; pattern.tokens.len()],
+            quotes: OnceCell::new(),
+        }
     }
 
     /// Whether the tokens from `token` on match the line from the byte `at` on.
@@ -276,7 +315,9 @@ impl<'a> MatchAttempt<'a> {
                 // no such form.
                 number = numbers::unmarked_hex(self.line, at);
             }
-            let Some(number) = number else { return false };
+            let Some(number) = number else {
+                return self.numbers == Numbers::Odd && has_fixed_start && self.odd_number(placeholder, token, at);
+            };
             if self.matches(token + 1, number.end) {
                 self.matched.set_number(placeholder, number.value, &self.line[at..number.end]);
                 // A final comma may be a thousands separator: `1,` could be what is left of `1,001`.
@@ -285,6 +326,23 @@ impl<'a> MatchAttempt<'a> {
             }
         }
         false
+    }
+
+    /// Matches a word that has digits but is no number, and the tokens after it.
+    fn odd_number(&mut self, placeholder: &str, token: usize, at: usize) -> bool {
+        let rest = self.line[at..].char_indices().take(ODD_NUMBER_MAX).take_while(|(_, c)| !c.is_whitespace());
+        let word = &self.line[at..at + rest.last().map_or(0, |(last, c)| last + c.len_utf8())];
+        let Some(digit) = word.find(|c: char| c.is_ascii_digit()) else { return false };
+        let is_wrapped = word[..digit].ends_with(['(', '[', '{', '<', '"', '\'', '#']);
+        if !is_wrapped && !self.pattern.has_phrase_before(token) {
+            return false;
+        }
+
+        let end = at + word.len();
+        let shortest = if self.is_last(token) { end } else { at + digit + 1 };
+        let Some(end) = self.first_end(token, at, shortest..end) else { return false };
+        self.matched.set_number(placeholder, None, &self.line[at..end]);
+        true
     }
 
     /// Where a phrase at the end of the pattern ends: with the quoted string that it is in, or else with the line.
@@ -350,6 +408,11 @@ impl LineMatch {
     fn set_word(&mut self, placeholder: &str, word: &str) {
         // Hashes come from different patterns, so the punctuation around them differs.
         let word = if placeholder == "<hash>" { word.trim_matches(|c| ",;.()[]{}\"".contains(c)) } else { word };
+        // The last part of a group is matched first.
+        let word = match &self.group {
+            Some(later_parts) if placeholder == GROUP => &format!("{word}/{later_parts}"),
+            _ => word,
+        };
         let field = match placeholder {
             "<id>" => &mut self.id,
             "<group>" => &mut self.group,

@@ -16,7 +16,7 @@ use temblor_checkers::messaging::GROUP_MAX;
 
 use super::json::{self, Fields, ObjectPattern};
 use super::pattern::Pattern;
-use super::texts::{LineMatch, PatternKey};
+use super::texts::{ANY, LineMatch, PatternKey};
 
 /// Logs that were copied from a web page have these in place of spaces.
 const NO_BREAK_SPACE: char = '\u{a0}';
@@ -37,6 +37,8 @@ struct Rule {
     /// The rule's position among the user's patterns.
     position: usize,
     text: Pattern,
+    /// If the pattern has letters outside ASCII: the form that matches them in any encoding.
+    garbled: Option<Pattern>,
     /// If the pattern is a JSON object: the form that matches its fields in any order.
     object: Option<ObjectPattern>,
 }
@@ -58,6 +60,7 @@ impl LineReader {
                 position,
                 // `written` shows whether a variable begins or ends the pattern, which affects word boundaries.
                 text: Pattern::new(key, written, &text),
+                garbled: (!text.is_ascii()).then(|| Pattern::new(key, written, &with_any_for_non_ascii(&text))),
                 object: ObjectPattern::new(key, &text),
             });
         }
@@ -86,7 +89,7 @@ impl LineReader {
         self.terms.clear();
     }
 
-    /// The matches in the next line, at most one usable for each key. The line must be [`without_colours`].
+    /// The matches in the next line, at most one usable for each key and record. The line must be [`without_colours`].
     pub(crate) fn read(&mut self, line: &str) -> Vec<LineMatch> {
         if self.rules.is_empty() {
             return Vec::new();
@@ -102,6 +105,7 @@ impl LineReader {
             }
         }
 
+        self.add_near_misses(line, &mut line_matches);
         for matched in &mut line_matches {
             self.follow_terms(matched);
             if matched.group.as_ref().is_some_and(|group| group.len() > GROUP_MAX) {
@@ -109,6 +113,15 @@ impl LineReader {
             }
         }
         line_matches
+    }
+
+    /// Adds a flawed match for each kind of event that a line only nearly matches, so that it can't hide one.
+    fn add_near_misses(&self, line: &str, line_matches: &mut Vec<LineMatch>) {
+        for rule in self.rules.iter().filter(|rule| !PatternKey::OF_FILES.contains(&rule.key)) {
+            if line_matches.iter().all(|matched| !excludes(matched.key, rule.key)) {
+                line_matches.extend(rule.near_miss_in(line));
+            }
+        }
     }
 
     /// Whether a line with these matches matches a `start` pattern, even in the middle of a word.
@@ -123,8 +136,17 @@ impl LineReader {
         let strings = line.escaped_strings();
         let embedded_lines: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
 
+        let mut batch = Vec::new();
+        if self.rules.iter().any(|rule| rule.object.is_some()) {
+            let mut batches = embedded_lines.iter().chain([&line]).map(|line| self.matches_in_records(line.text));
+            batch = batches.find(|matches| !matches.is_empty()).unwrap_or_default();
+        }
+
         let mut line_matches: Vec<LineMatch> = Vec::new();
         for rule in &self.rules {
+            if batch.iter().any(|matched| excludes(matched.key, rule.key)) {
+                continue;
+            }
             if line_matches.last().is_some_and(|last| excludes(last.key, rule.key)) {
                 continue;
             }
@@ -140,6 +162,34 @@ impl LineReader {
                 .or_else(|| rule.match_in(&line));
             let second = first_match.as_ref().and_then(|first| rule.second_in(text, first));
             line_matches.extend(first_match.into_iter().chain(second));
+        }
+        line_matches.append(&mut batch);
+        line_matches
+    }
+
+    /// The matches in a JSON line that may have several records, in their order.
+    fn matches_in_records(&self, line: &str) -> Vec<LineMatch> {
+        let mut line_matches: Vec<LineMatch> = Vec::new();
+        if !json::may_have_records(line) {
+            return line_matches;
+        }
+
+        let broken_rest = json::read_records(line, &mut |fields| {
+            let first = line_matches.len();
+            for rule in &self.rules {
+                if line_matches[first..].last().is_none_or(|last| !excludes(last.key, rule.key)) {
+                    line_matches.extend(rule.matches_in_record(fields));
+                }
+            }
+            line_matches.len() > first
+        });
+        // A line without any whole record may still match as text.
+        if let Some(rest) = broken_rest
+            && let Some(last) = line_matches.last()
+        {
+            let empty = LineMatch { key: last.key, pattern: last.pattern, ..LineMatch::default() };
+            let flaw = Some(format!("it is not valid JSON from {rest:.40} on"));
+            line_matches.push(LineMatch { is_open_ended: true, flaw, ..empty });
         }
         line_matches
     }
@@ -204,15 +254,40 @@ impl Rule {
         Some(LineMatch { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
     }
 
+    /// A flawed match, if a line has the pattern's text in another encoding, or with a number that doesn't fit.
+    fn near_miss_in(&self, line: &str) -> Option<LineMatch> {
+        let mut matched = LineMatch { is_near_miss: true, ..self.empty_match() };
+        if self.text.find_with_odd_number(line, &mut matched) {
+            return Some(matched);
+        }
+
+        // `decoded` escapes invalid bytes. Other programs replace them, or read UTF-8 as Latin-1.
+        let garbled = self.garbled.as_ref()?;
+        if !["\\x", "\u{fffd}", "Ã"].iter().any(|sign| line.contains(sign)) || !garbled.find(line, &mut matched) {
+            return None;
+        }
+        let flaw = Some("its letters seem to be in another encoding; save the log as UTF-8".to_owned());
+        Some(LineMatch { flaw, ..matched })
+    }
+
+    fn matches_in_record(&self, fields: &Fields<'_>) -> Vec<LineMatch> {
+        let mut matches =
+            self.object.as_ref().map_or_else(Vec::new, |object| object.matches(fields, self.empty_match()));
+        // A record is whole, and the offsets within its fields don't apply to the line.
+        for matched in &mut matches {
+            matched.is_open_ended = false;
+            matched.end = None;
+        }
+        matches
+    }
+
     /// Matches a line as JSON, or else as text.
     fn match_in(&self, line: &Line<'_>) -> Option<LineMatch> {
-        if let Some(object) = &self.object
+        if self.object.is_some()
             && let Some(fields) = line.fields()
+            && let Some(matched) = self.matches_in_record(fields).pop()
         {
-            let mut matched = self.empty_match();
-            if object.matches(fields, &mut matched) {
-                return Some(LineMatch { is_open_ended: false, end: None, ..matched });
-            }
+            return Some(matched);
         }
         let mut matched = self.empty_match();
         if self.text.find(line.text, &mut matched) {
@@ -246,6 +321,19 @@ impl<'a> Line<'a> {
     fn fields(&self) -> Option<&Fields<'a>> {
         self.fields.get_or_init(|| json::fields_in(self.text)).as_ref()
     }
+}
+
+/// A pattern with `<*>` in place of each run of characters outside ASCII.
+fn with_any_for_non_ascii(text: &str) -> String {
+    let mut pattern = String::new();
+    for c in text.chars() {
+        if c.is_ascii() {
+            pattern.push(c);
+        } else if !pattern.ends_with(ANY) {
+            pattern += ANY;
+        }
+    }
+    pattern
 }
 
 /// Bytes as text. Invalid ones are escaped, so that different entries stay different.

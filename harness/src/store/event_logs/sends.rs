@@ -96,8 +96,11 @@ pub(super) fn mark_retries(segments: &mut [LogSegment], has_numbers: bool, logs_
     }
 }
 
-/// Turns repeated broadcasts into retries, and adds a broadcast before an outcome that has none. `logged` has the
-/// messages with a line for an attempt, and `failed` those with one for a failure.
+/// Turns repeated broadcasts into retries, and adds an attempt for each outcome that has none. `logged` has the messages
+/// with a line for an attempt, and `failed` those with one for a failure.
+///
+/// An outcome doesn't show when its message was sent. So such an attempt has no place in the sender's order, and goes
+/// where its line was lost, if the log has a gap.
 fn rewrite_attempts(
     segments: &mut [LogSegment],
     mut logged: HashSet<u64>,
@@ -107,8 +110,17 @@ fn rewrite_attempts(
     let mut attempted = HashSet::default();
     let mut acknowledged = HashSet::default();
     for segment in segments {
+        // The events since the latest gap wait here, so that attempts can be added before them.
+        let mut since_gap = Vec::new();
+        let mut last_gap: Option<Arrival> = None;
         for mut event in std::mem::take(&mut segment.events) {
             match event.kind {
+                EventKind::Gap => {
+                    segment.events.append(&mut since_gap);
+                    last_gap = Some(event.at);
+                    segment.events.push(event);
+                    continue;
+                }
                 EventKind::Broadcast { message_key } if !attempted.insert(message_key) => {
                     // A repeated line is a retry while the send is open. After an acknowledgement, it may just as well
                     // be a new message that reuses the id.
@@ -119,7 +131,9 @@ fn rewrite_attempts(
                 }
                 EventKind::Send { message_key, stage } => {
                     if logged.insert(message_key) {
-                        segment.events.push(Event { kind: EventKind::Broadcast { message_key }, ..event });
+                        let at = last_gap.map_or(event.at, |gap| Arrival { quote: event.at.quote, ..gap });
+                        let kind = EventKind::Send { message_key, stage: SendStage::Attempt };
+                        segment.events.push(Event { at, kind, ..event });
                     }
                     if stage == SendStage::Acknowledged {
                         acknowledged.insert(message_key);
@@ -127,8 +141,13 @@ fn rewrite_attempts(
                 }
                 _ => {}
             }
-            segment.events.push(event);
+            if last_gap.is_some() {
+                since_gap.push(event);
+            } else {
+                segment.events.push(event);
+            }
         }
+        segment.events.append(&mut since_gap);
     }
 }
 

@@ -6,7 +6,8 @@ const TEXT_MAX: usize = 1_000;
 /// What is wrong with a `deliver` pattern that doesn't identify its message.
 const NEEDS_NAME: &str = "needs either <id>, or <sender> and <number>, or <pos>";
 const NEEDS_GROUP: &str = "this pattern needs <group>, as another pattern for messages has it";
-const GROUP: &str = "<group>";
+/// The only placeholder that may occur several times. The group is then all of its parts, joined by `/`.
+pub(super) const GROUP: &str = "<group>";
 /// The placeholder for any text.
 pub(super) const ANY: &str = "<*>";
 /// The placeholder for the node that wrote the line.
@@ -75,6 +76,8 @@ pub(crate) struct LineMatch {
     pub end: Option<usize>,
     /// Whether the term is from an earlier line.
     pub has_earlier_term: bool,
+    /// Whether the line only resembles the pattern. It then has a flaw, and may be about something else.
+    pub is_near_miss: bool,
     /// Why the line can't be used.
     pub flaw: Option<String>,
 }
@@ -181,7 +184,8 @@ impl PatternKey {
         let has = |placeholder: &str| text.contains(placeholder);
         let foreign =
             PLACEHOLDERS.into_iter().find(|placeholder| has(placeholder) && !self.placeholders().contains(placeholder));
-        let repeated = PLACEHOLDERS.into_iter().find(|placeholder| text.matches(placeholder).count() > 1);
+        let repeated =
+            PLACEHOLDERS.into_iter().find(|placeholder| *placeholder != GROUP && text.matches(placeholder).count() > 1);
         let why = match (self, foreign, repeated) {
             // Released descriptions may have any text there.
             (Self::Leader, ..) => return Ok(()),

@@ -171,7 +171,7 @@ impl EventLogs {
             writer.write_op("nemesis", "info", SUMMARY, &summary)?;
         }
         if let Some(now_ns) = preview_ns {
-            writer.time_ns = now_ns.max(writer.time_ns);
+            writer.advance_to(now_ns);
             writer.write_op("nemesis", "ok", "drained", &json!({}))?;
         }
         writer.finish()
@@ -243,6 +243,11 @@ impl<'a> Writer<'a> {
             broadcast_arrivals,
             groups,
         }
+    }
+
+    /// Lets the time pass until the next op, unless it is later already.
+    pub(super) fn advance_to(&mut self, time_ns: u64) {
+        self.time_ns = self.time_ns.max(time_ns);
     }
 
     /// Writes an op that has no log line, at the time of the previous op.

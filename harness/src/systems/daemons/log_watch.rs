@@ -19,7 +19,7 @@ use toml::Spanned;
 use super::forbidden::{Forbidden, ForbiddenMatch};
 use super::placeholders::Placeholders;
 use super::process::Process;
-use super::tail::Tail;
+use super::tail::{Continuity, Tail};
 use super::write_counter::WriteCounter;
 use crate::store::event_logs::flushes::{Batch, Piece};
 use crate::store::event_logs::reader::{LineReader, decoded};
@@ -52,6 +52,8 @@ pub struct LogReader {
     /// Counts the writes to the file, with inotify. It is created only once lines have come in a burst, because inotify
     /// instances are scarce. An `io::Error` here would cost this public type its `UnwindSafe`.
     write_counter: Option<Result<WriteCounter, io::ErrorKind>>,
+    /// Whether a rotation has made that counter useless, and the new one is yet to be created.
+    misses_writes: bool,
     /// The number of lines before the read position.
     lines_read: u64,
     /// Collects stack traces, which span several lines.
@@ -74,8 +76,8 @@ pub(crate) enum LogEvent {
     Error(LoggedError),
     /// The beginning of any line that is not about a message.
     Line(String),
-    /// The file was replaced, perhaps before all of it was read.
-    Rotated,
+    /// The file was rotated or replaced, and lines may be missing here.
+    Gap,
     /// Some lines are in UTF-16, so no pattern and no forbidden text can match them.
     Utf16,
 }
@@ -118,6 +120,7 @@ impl LogReader {
             is_unbuffered: false,
             was_growing: false,
             write_counter: None,
+            misses_writes: false,
             lines_read: 0,
             stack_traces: TraceReader::default(),
         }
@@ -181,7 +184,9 @@ impl LogReader {
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
         let term = |event| match event {
-            LogEvent::LineMatch(matched) if matched.fact.key == PatternKey::Leader => Some(matched.fact.number),
+            LogEvent::LineMatch(matched) if matched.fact.key == PatternKey::Leader && !matched.fact.is_near_miss => {
+                Some(matched.fact.number)
+            }
             _ => None,
         };
         self.read_events(Extent::Piece, None).into_iter().filter_map(term).collect()
@@ -195,24 +200,38 @@ impl LogReader {
     /// Like [`Self::read_events`], with the time by which the waits for stack traces are measured.
     pub(super) fn read_events_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<LogEvent> {
         let mut log_events = Vec::new();
-        if self.tail.follow_replacement(disk) {
-            log_events.push(LogEvent::Rotated);
-        }
-        if self.tail.at == 0 {
+        self.tail.follow_rotation(extent, disk);
+        while self.tail.has_newer_file() {
+            self.read_file(Extent::Lines, disk, now, &mut log_events);
+            if self.tail.begin_newer_file(disk) == Continuity::Gap {
+                log_events.push(LogEvent::Gap);
+            }
             self.lines_read = 0;
+            self.misses_writes |= self.write_counter.take().is_some();
+        }
+        self.read_file(extent, disk, now, &mut log_events);
+        if std::mem::take(&mut self.misses_writes) {
+            self.count_writes();
         }
 
-        // Search the new text piece by piece.
+        let traces =
+            if extent == Extent::Piece { self.stack_traces.take_finished(now) } else { self.stack_traces.take_all() };
+        log_events.extend(self.events_of_stack_traces(&traces));
+        log_events
+    }
+
+    /// Searches the new text of the current file, piece by piece.
+    fn read_file(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant, log_events: &mut Vec<LogEvent>) {
         let file_length = self.tail.length(disk);
         let is_growing = self.tail.at < file_length;
         if let Some(Ok(counter)) = &mut self.write_counter {
             counter.poll();
         }
         while self.tail.at < file_length
-            && let Some(text) = self.next_piece(extent, disk, &mut log_events)
+            && let Some(text) = self.next_piece(extent, disk, log_events)
         {
             let first_new_event = log_events.len();
-            self.search(&text, extent, now, &mut log_events);
+            self.search(&text, extent, now, log_events);
             let piece = Piece {
                 bytes: text.len(),
                 writes: self.write_counter.iter_mut().flatten().map(WriteCounter::take).sum(),
@@ -220,9 +239,8 @@ impl LogReader {
                 is_of_stderr: self.is_unbuffered,
                 continues_stream: self.was_growing && self.tail.at >= file_length,
             };
-            if mark_batches(&mut log_events[first_new_event..], piece) {
-                self.write_counter
-                    .get_or_insert_with(|| WriteCounter::new(&self.tail.path).map_err(|error| error.kind()));
+            if !self.misses_writes && mark_batches(&mut log_events[first_new_event..], piece) {
+                self.count_writes();
             }
             if extent == Extent::Piece {
                 break;
@@ -230,11 +248,10 @@ impl LogReader {
         }
         // A log that ends within a line is never read to its end, so it is not seen to grow.
         self.was_growing = is_growing && self.tail.at >= file_length;
+    }
 
-        let traces =
-            if extent == Extent::Piece { self.stack_traces.take_finished(now) } else { self.stack_traces.take_all() };
-        log_events.extend(self.events_of_stack_traces(&traces));
-        log_events
+    fn count_writes(&mut self) {
+        self.write_counter.get_or_insert_with(|| WriteCounter::new(&self.tail.path).map_err(|error| error.kind()));
     }
 
     /// Classifies each stack trace as forbidden, as a logged error, or as neither.
@@ -308,7 +325,7 @@ impl LogReader {
 
             // Look for named events.
             for (name, reader) in &mut self.events {
-                if !reader.read(line).is_empty() {
+                if reader.read(line).iter().any(|matched| !matched.is_near_miss) {
                     log_events.push(LogEvent::Event(name.clone()));
                 }
             }
@@ -377,7 +394,58 @@ fn pattern_reader(texts: &[String], placeholders: &Placeholders) -> LineReader {
 mod tests {
     use std::io::Write;
 
-    use super::{LogReader, Placeholders, pattern_reader};
+    use super::{Extent, LogEvent, LogReader, Placeholders, pattern_reader};
+
+    /// Runs each shell command in the folder of `app.log`, and then polls that. Returns the terms, with 0 for a gap.
+    fn terms_after(commands: &[&str]) -> Vec<u64> {
+        let folder = tempfile::tempdir().unwrap();
+        let mut reader =
+            LogReader::new(folder.path().join("app.log"), vec!["leads <term>".to_owned()]).on_disk("app.log".into());
+        reader.skip(None);
+
+        let mut terms = Vec::new();
+        for command in commands {
+            let script = format!("set -e; log() {{ echo leads $1 >>${{2:-app.log}}; }}; {command}");
+            assert!(
+                std::process::Command::new("sh").args(["-c", &script]).current_dir(&folder).status().unwrap().success()
+            );
+            terms.extend(reader.read_events(Extent::Piece, None).into_iter().filter_map(|event| match event {
+                LogEvent::LineMatch(matched) => matched.fact.number,
+                LogEvent::Gap => Some(0),
+                _ => None,
+            }));
+        }
+        terms
+    }
+
+    #[test]
+    fn a_rotated_file_is_read_to_its_end_and_then_each_newer_one() {
+        for commands in [
+            &["log 1", "log 2; mv app.log app.log.1; log 3", "log 4"][..],
+            &["log 1", "log 2; mv app.log app.log.10; log 3 app.log.9; log 4"],
+            &["log 1", "mv app.log app-1.log; log 2 app-2.log; log 3 app-3.log; log 4"],
+            &["log 1", "mv app.log app.log.1; log 2", "mv app.log.1 app.log.2; log 3; mv app.log app.log.1; log 4"],
+            &["log 1", "mv app.log app.log.1; touch app.log", "log 2 app.log.1", "log 3 app.log.1; log 4"],
+            &["log 1", "log 2; mv app.log app.log.1; gzip app.log.1; log 3", "log 4"],
+            &["log 1", "log 2; mkdir old; mv app.log old; log 3; log 4"],
+            &["log 1; log 2", "cp app.log new; log 3 new; mv new app.log", "log 4"],
+            &["log 1; log 2", ": >app.log", "log 1", "log 2; log 3; log 4"],
+        ] {
+            assert_eq!(terms_after(commands), [1, 2, 3, 4], "{commands:?}");
+        }
+    }
+
+    #[test]
+    fn a_rotation_that_may_lose_lines_leaves_a_gap() {
+        for (command, terms) in [
+            ("log 2; cp app.log app.log.1; : >app.log; log 4", &[1, 2, 0, 4][..]),
+            ("log 2; : >app.log; log 4", &[1, 0, 4]),
+            ("log 2; rm app.log; log 3 app.log.1; log 4", &[1, 2, 0, 4]),
+            ("printf 'leads 2' >>app.log; mv app.log app.log.1; log 4", &[1, 0, 4]),
+        ] {
+            assert_eq!(terms_after(&["log 1", command]), terms, "{command}");
+        }
+    }
 
     #[test]
     fn term_and_group_are_what_stands_in_their_places() {

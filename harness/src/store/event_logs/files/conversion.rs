@@ -17,6 +17,7 @@ use temblor_checkers::messaging::{Redelivery, Subscriptions};
 use temblor_checkers::table::{PropertyKind, find};
 
 use super::Conversion;
+use super::clocks::Clocks;
 use super::inputs::{Inputs, number_in};
 use super::reading::{LogNode, Reading, TestRun};
 use crate::store::event_logs::messages::AlreadyRecorded;
@@ -101,6 +102,12 @@ impl Conversion<'_> {
             ));
         }
 
+        if let Some(clocks) = &self.reading.clocks {
+            let zone = if clocks.are_local() { ", and are in one time zone" } else { "" };
+            let skew = clocks.skew_us() as f64 / 1e6;
+            sentences.push(format!("assumed: the timestamps of different nodes are off by at most {skew} s{zone}"));
+        }
+
         // How the run ended.
         if self.crashed.is_empty() {
             sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
@@ -141,8 +148,8 @@ impl Conversion<'_> {
     /// Writes the history of a test run. Returns for each op the number of the log line that it was made from, among
     /// the quotes.
     pub(super) fn write(&self, run: TestRun, out: &mut dyn Write) -> io::Result<Vec<u32>> {
-        let TestRun { mut events, present, may_have_restarted, .. } = run;
-        self.finish(&mut events);
+        let TestRun { mut events, number, present, may_have_restarted, .. } = run;
+        self.finish(&mut events, number);
         // The summary tells the checker what the logs leave open; here, a restart that missing lines may hide.
         events.summary.unseen_restart =
             events.restarted_sender(&may_have_restarted).map(|node| events.nodes[node].name.clone());
@@ -154,7 +161,8 @@ impl Conversion<'_> {
             present.contains(node) || self.reading.is_empty(**node) || !self.settings.has_shared_files()
         });
         events.subscriptions = self.messaging.subscriptions;
-        let mut guarantees = Guarantees { messaging: self.messaging.clone(), ..Guarantees::default() };
+        let clock_skew_us = self.reading.clocks.as_ref().map(Clocks::skew_us);
+        let mut guarantees = Guarantees { messaging: self.messaging.clone(), clock_skew_us, ..Guarantees::default() };
         for (key, _) in self.patterns {
             let nodes = taking_part.clone().filter(|node| self.is_expected_to_log(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
@@ -165,11 +173,12 @@ impl Conversion<'_> {
         // Match deliveries with broadcasts.
         let resolved = events.resolve(OrderPromises::of(&header), AlreadyRecorded::default());
 
-        // Log files have no times, so all events are due at op 0 and time 0.
+        // No ops were recorded, so all events are due at op 0.
         let has_numeric_ids = false;
         let mut writer = Writer::new(out, &events, resolved, has_numeric_ids);
         writer.write_op("nemesis", "info", "run", &json!(header.with_checksum()))?;
-        writer.write_events_until(0, 0)?;
+        writer.write_events_until(0, u64::MAX)?;
+        writer.advance_to(events.summary.last_lines_ns.values().copied().max().unwrap_or(0));
 
         // End as a run of temblor would: `drained` closes the wait for outstanding messages.
         for name in self.crashed.iter().map(|node| &names[*node]) {
@@ -183,9 +192,10 @@ impl Conversion<'_> {
         writer.finish()
     }
 
-    /// Adds what is known only once all files are read.
-    fn finish(&self, events: &mut EventLogs) {
+    /// Adds what is known only once all files are read to the events of the test run with this number.
+    fn finish(&self, events: &mut EventLogs, run: usize) {
         events.summary.of_files = true;
+        events.summary.are_whole = self.settings.are_whole;
         events.summary.truncated = self.is_truncated;
         events.summary.single_node = self.members.len() == 1;
         for (key, why) in &self.reading.unused {
@@ -208,8 +218,11 @@ impl Conversion<'_> {
             } else {
                 Ending::Complete
             };
-            // An `Arrival` says when a line was read during a live run, so it is zero for files.
-            events.end(at, Arrival::default(), ending);
+            let ns = self.reading.clocks.as_ref().map_or(0, |clocks| clocks.latest_ns(run, at));
+            events.end(at, Arrival { ns, ..Arrival::default() }, ending);
+        }
+        if self.reading.clocks.is_some() {
+            events.count_time_from_first_event();
         }
 
         if events.naming.has_numbers

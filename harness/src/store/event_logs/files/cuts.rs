@@ -10,6 +10,7 @@ use std::str::FromStr;
 use super::reading::TestRun;
 use super::{Conversion, PatternKey};
 use crate::host::text::listed;
+use crate::store::event_logs::Arrival;
 use crate::store::event_logs::gaps::LateBeginning;
 
 /// Stands for every node.
@@ -138,7 +139,7 @@ impl Conversion<'_> {
                     Reason::Declared(Place::Start) | Reason::Rotated | Reason::Late(_) if is_first => {
                         events.add_first_gap(node)
                     }
-                    Reason::Declared(Place::End) if is_last => events.add_gap(node),
+                    Reason::Declared(Place::End) if is_last => events.add_gap(node, Arrival::default()),
                     Reason::Declared(Place::Anywhere) | Reason::Empty => events.make_sparse(node),
                     _ => continue,
                 }

@@ -6,12 +6,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use temblor_workloads::chance::of_bytes;
 
+use super::timestamps::Timestamp;
+
 /// Only so many lines of a file are looked at. Nobody pastes more.
 pub(super) const LINES_MAX: u64 = 20_000;
-/// A timestamp is within this many bytes of the beginning of its line.
-const PREFIX_MAX: usize = 200;
-/// The date is within this many bytes before the time.
-const DATE_LENGTH: usize = 11;
 /// The most lines that a long line is wrapped into.
 const WRAPPED_MAX: usize = 8;
 /// A file is in reverse order if its time goes back at least this often. A clock may step back once.
@@ -29,12 +27,6 @@ pub(super) struct Timeline {
     /// How often a node's time went forward, and how often back.
     forward_count: u32,
     backward_count: u32,
-}
-
-/// A timestamp as it is written. It is compared as text.
-struct Timestamp {
-    date: Vec<u8>,
-    time: Vec<u8>,
 }
 
 impl Timeline {
@@ -69,38 +61,6 @@ impl Timeline {
     pub(crate) fn is_newest_first(&self) -> bool {
         self.backward_count >= BACKWARD_COUNT_MIN && self.forward_count == 0
     }
-}
-
-impl Timestamp {
-    /// The first `12:34:56` in a line, with its fraction and with what precedes it.
-    fn of(line: &str) -> Option<Self> {
-        let bytes = &line.as_bytes()[..line.len().min(PREFIX_MAX)];
-        let at = bytes.windows(8).position(|text| has_form(text, b"00:00:00"))?;
-        let time = bytes[at..].iter().take_while(|byte| byte.is_ascii_digit() || b":.,".contains(byte));
-        Some(Self { date: bytes[at.saturating_sub(DATE_LENGTH)..at].to_vec(), time: time.copied().collect() })
-    }
-
-    /// Whether the timestamp has a date. A time without one may count from the start of its program.
-    fn has_date(&self) -> bool {
-        matches!(self.date[..], [.., b'0'..=b'9' | b' ', b'0'..=b'9', b' ' | b'T'])
-    }
-
-    /// The order of two timestamps; `None` if their text doesn't show it.
-    fn compare(&self, other: &Self) -> Option<Ordering> {
-        let is_sortable = |date: &[u8]| [b"0000-00-00", b"0000/00/00"].iter().any(|form| has_form(date, *form));
-        let passes_midnight = self.time.starts_with(b"00") && other.time.starts_with(b"23");
-        if self.date == other.date {
-            (!passes_midnight).then(|| self.time.cmp(&other.time))
-        } else {
-            (is_sortable(&self.date) && is_sortable(&other.date)).then(|| self.date.cmp(&other.date))
-        }
-    }
-}
-
-/// Whether a text begins like this form, in which `0` is any digit.
-fn has_form(text: &[u8], form: &[u8]) -> bool {
-    let fits = |(byte, wanted): (&u8, &u8)| if *wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted };
-    text.len() >= form.len() && text.iter().zip(form).all(fits)
 }
 
 /// Whether a line stands for others that were left out: `...`, `[snip]`, `(20 lines omitted)`.

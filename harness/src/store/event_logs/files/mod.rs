@@ -8,6 +8,7 @@
 //! `convert` is the entry point. `inputs` finds the files, `reading` collects their events, and `conversion` writes the
 //! history. This file runs those steps, and resolves the node names in the user's flags.
 
+mod clocks;
 mod conversion;
 mod cuts;
 mod excerpts;
@@ -18,6 +19,7 @@ mod notices;
 mod reading;
 mod roles;
 mod test_runs;
+mod timestamps;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -86,6 +88,8 @@ pub(crate) struct Settings {
     pub are_whole: bool,
     /// Whether all messages had time to arrive, so that liveness can be checked.
     pub is_settled: bool,
+    /// How far the clocks that stamped the lines differ at most, in us. Without it, timestamps are not compared.
+    pub clock_skew_us: Option<u64>,
     /// The checker's options.
     pub options: Options,
 }
@@ -126,6 +130,19 @@ impl Settings {
     /// Whether patterns say whose line each is. Otherwise each file is a node.
     fn has_shared_files(&self) -> bool {
         self.texts.iter().any(|(_, text)| text.contains(SELF))
+    }
+
+    /// Checks that `follows` lines have something to be compared with, unless other patterns give something to check.
+    fn check_leaders(&self) -> Result<()> {
+        let is_judged = |(key, text): &(PatternKey, String)| {
+            matches!(key, PatternKey::Leader | PatternKey::Deliver | PatternKey::Vote | PatternKey::State)
+                || *key == PatternKey::Follows && text.contains("<term")
+        };
+        let has_follows = self.texts.iter().any(|(key, _)| *key == PatternKey::Follows);
+        if has_follows && !self.texts.iter().any(is_judged) {
+            return Err(usage("a `follows` pattern without <term> needs a `leader` pattern, to show who really leads"));
+        }
+        Ok(())
     }
 
     /// Checks that in shared files, every pattern can tell which node wrote its line.
@@ -180,6 +197,7 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
     let user_patterns: Vec<(PatternKey, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
     let patterns = if user_patterns.is_empty() { &COURSE[..] } else { &user_patterns };
     settings.check_writers()?;
+    settings.check_leaders()?;
     let inputs = Inputs::from_arguments(paths)?;
 
     let reading = Reading::read(&inputs, patterns, settings, OpenLastLine::Skip)?;
@@ -273,6 +291,12 @@ fn messaging_from_flags(settings: &Settings, nodes: &[LogNode], inputs: &Inputs)
             group.push(name.clone());
         }
         messaging.consumer_groups.push(group);
+    }
+
+    if let Some(([first, second], filter)) = messaging.undeclared_sharing() {
+        return Err(usage(format!(
+            "{first} and {second} share the messages of {filter}; list all nodes that do in one --consumer-group"
+        )));
     }
 
     // Refuse a property that needs every message at every node, if subscribers may miss some.

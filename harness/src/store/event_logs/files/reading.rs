@@ -21,6 +21,7 @@ use temblor_checkers::colours::without_colours;
 
 pub(super) use self::nodes::LogNode;
 use self::nodes::reader_for;
+use super::clocks::Clocks;
 use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
 use super::leader_hints::LeaderHints;
@@ -67,6 +68,8 @@ pub(super) struct Reading<'a> {
     pub quotes: Quotes,
     /// Signs in the lines that nodes are numbered or grouped otherwise than assumed.
     pub leader_hints: LeaderHints,
+    /// The times of the lines, if the user vouches for them.
+    pub clocks: Option<Clocks>,
     /// The number of events so far, in all test runs.
     event_count: usize,
     /// What was not read, in words.
@@ -95,6 +98,8 @@ pub(super) enum OpenLastLine {
 /// The events between two separators, from all logs.
 pub(super) struct TestRun {
     pub events: EventLogs,
+    /// How many separators precede the run.
+    pub number: usize,
     /// The place and the text of the run's separator.
     pub title: String,
     /// The nodes that have lines in this run.
@@ -165,6 +170,7 @@ impl<'a> Reading<'a> {
             matches: Matches::new(patterns),
             quotes: Quotes::default(),
             leader_hints: LeaderHints::default(),
+            clocks: settings.clock_skew_us.map(Clocks::new),
             event_count: 0,
             notes: Vec::new(),
             has_missing_lines: false,
@@ -375,6 +381,7 @@ impl<'a> Reading<'a> {
     fn current_run(&mut self, cursor: &Cursor) -> &mut TestRun {
         let run = self.runs.entry(cursor.run).or_insert_with(|| TestRun {
             events: EventLogs::new(&[], self.naming, self.settings.is_settled),
+            number: cursor.run,
             title: cursor.title.clone(),
             present: BTreeSet::new(),
             active: BTreeSet::new(),
@@ -448,7 +455,7 @@ impl TestRun {
     pub(crate) fn add_nodes(&mut self, nodes: &[LogNode]) {
         for (at, node) in nodes.iter().enumerate().skip(self.events.nodes.len()) {
             self.events.add_node(&node.name);
-            // Record the node's first start. Log files have no times, so its `Arrival` is zero.
+            // Record the node's first start. Nothing shows its time.
             self.events.begin(at, Arrival::default());
         }
     }

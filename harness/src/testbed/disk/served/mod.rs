@@ -162,14 +162,23 @@ impl ServedDisk {
         files::export(&self.server.lock().volume, folder)
     }
 
-    /// The length of a file, and at most `max_bytes` of it. No fault sees this read.
-    pub(crate) fn read(&self, path: &Path, from: u64, max_bytes: u64) -> Option<(u64, Vec<u8>)> {
+    /// The inode at a path.
+    pub(crate) fn find(&self, path: &Path) -> Option<u64> {
         let volume = &self.server.lock().volume;
-        let ino = path
-            .iter()
-            .filter(|name| *name != ".")
-            .try_fold(super::model::ROOT, |folder, name| volume.find((folder, name)));
-        let contents = &volume.get(ino.ok()?).ok()?.file.live;
+        let mut names = path.iter().filter(|name| *name != ".");
+        names.try_fold(super::model::ROOT, |folder, name| volume.find((folder, name))).ok()
+    }
+
+    /// The names in a folder.
+    pub(crate) fn names_in(&self, folder: u64) -> Vec<std::ffi::OsString> {
+        let volume = &self.server.lock().volume;
+        volume.get(folder).map_or_else(|_| Vec::new(), |inode| inode.entries.keys().cloned().collect())
+    }
+
+    /// The length of a file, and at most `max_bytes` of it. No fault sees this read.
+    pub(crate) fn read(&self, file: u64, from: u64, max_bytes: u64) -> Option<(u64, Vec<u8>)> {
+        let volume = &self.server.lock().volume;
+        let contents = &volume.get(file).ok()?.file.live;
         Some((
             contents.size,
             if from < contents.size { contents.read(from, max_bytes.min(contents.size - from)) } else { Vec::new() },

@@ -63,6 +63,9 @@ impl Reading<'_> {
         if let Some(writer) = writer {
             // Any line shows that its writer took part in this test run.
             cursor.present.insert(writer);
+            if let Some(clocks) = &mut self.clocks {
+                clocks.record_line(cursor.run, writer, text);
+            }
         }
         Ok(has_event)
     }
@@ -111,6 +114,19 @@ impl Reading<'_> {
 
     /// Adds an event to the current test run, and keeps its line for reports to quote.
     fn push(&mut self, node: usize, matched: LineMatch, text: &str, cursor: &Cursor) -> Result<()> {
+        let mut at = Arrival::default();
+        let mut previous_line = Arrival::default();
+        if let Some(clocks) = &mut self.clocks {
+            previous_line.ns = clocks.latest_ns(cursor.run, node);
+            match clocks.time_of_event(cursor.run, node, text) {
+                Ok(ns) => at.ns = ns,
+                Err(why) => {
+                    self.leave_unused(matched.key, &cursor.place(), why);
+                    return Ok(());
+                }
+            }
+        }
+
         // For a repetition that syslog has only reported, quote its `notice`, which is what the file has here.
         let quote = self
             .quotes
@@ -126,12 +142,11 @@ impl Reading<'_> {
         let has_earlier_events = !active.insert(node);
         // A `start` line after other events is a restart, so the lines just before it may be lost.
         if matched.key == PatternKey::Start && has_earlier_events {
-            events.end(node, Arrival::default(), Ending::Killed);
-            events.begin(node, Arrival::default());
+            events.end(node, previous_line, Ending::Killed);
+            events.begin(node, at);
         }
-        // A node's log is a single stream, number 0. Its timestamps are not passed on, so the `Arrival` only carries
-        // the quote.
-        events.push(node, 0, Arrival { quote, ..Arrival::default() }, matched);
+        // A node's log is a single stream, number 0.
+        events.push(node, 0, Arrival { quote, ..at }, matched);
         Ok(())
     }
 }

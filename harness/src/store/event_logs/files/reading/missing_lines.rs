@@ -12,6 +12,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::{Cursor, Reading};
+use crate::store::event_logs::Arrival;
 use crate::store::event_logs::files::cuts::Place;
 use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::files::notices::{Notice, has_word};
@@ -180,7 +181,7 @@ impl Reading<'_> {
         self.shared_reader.reset();
         for node in &nodes {
             self.nodes[*node].reader.reset();
-            self.current_run(cursor).events.add_gap(*node);
+            self.current_run(cursor).events.add_gap(*node, Arrival::default());
         }
         nodes
     }

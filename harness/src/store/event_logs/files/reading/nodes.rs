@@ -11,6 +11,7 @@ use anyhow::Result;
 use super::{Cursor, Reading};
 use crate::host::exit::usage;
 use crate::host::text::clipped;
+use crate::store::event_logs::Arrival;
 use crate::store::event_logs::files::NODES_MAX;
 use crate::store::event_logs::files::inputs::{is_valid_name, number_in};
 use crate::store::event_logs::reader::LineReader;
@@ -53,7 +54,7 @@ impl Reading<'_> {
                 // new node may have written some, so it gets a `gap` op, which tells the checker that.
                 let is_cut = |name: &String| self.nodes[node].is_called(name, Path::new(&cursor.file));
                 if cursor.has_common_gap || cursor.cut_names.iter().any(is_cut) {
-                    self.current_run(cursor).events.add_gap(node);
+                    self.current_run(cursor).events.add_gap(node, Arrival::default());
                 }
                 Ok(node)
             }

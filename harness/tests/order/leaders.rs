@@ -1,0 +1,43 @@
+//! Which node a run takes for the leader, when the one that claimed last is no longer it.
+
+use serde_json::{Value, json};
+
+use super::{assert_says, describe};
+use crate::command::Temblor;
+use crate::runner::Need;
+
+/// n1 leads throughout. n3 claims later, and then runs this script.
+fn with_late_claim(script: &str) -> Temblor {
+    let temblor = Temblor::new();
+    let claims = format!("1) echo leading;; 2) echo following n1;; 3) sleep 0.5; echo leading; {script};;");
+    temblor.write("node.sh", format!("case $1 in {claims} esac; exec sleep 99"));
+    describe(
+        &temblor,
+        "promises.logs = ['eventual-leadership', 'one-leader-in-the-end']\n[[process]]\nname = 'app'\nflushed = true\n\
+         command = ['sh', '{here}/node.sh', '{number}']\nleader = ['leading']\nfollows = ['following <node>']",
+    );
+    temblor
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_fault_for_the_leader_spares_a_node_that_has_stepped_down() {
+    let temblor = with_late_claim("echo following n1");
+    let pause = json!({ "id": 1, "when": { "at_us": 2_000_000 }, "for_us": 100_000, "fault": { "pause": { "node": "leader" } } });
+    temblor.write_plan("my.toml --time-limit 3", &json!({ "faults": [pause] }));
+    temblor.run_in_time("run my.toml --plan plan.json", 0);
+
+    let history = temblor.read("results/latest/history.jsonl");
+    let mut ops = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    assert_eq!(ops.find(|op| op["f"] == "pause").unwrap()["value"]["node"], "n1");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_node_that_was_left_out_returns_although_it_claimed_last() {
+    let temblor = with_late_claim("true");
+    let cut = json!([["n3", "n1"], ["n1", "n3"], ["n3", "n2"], ["n2", "n3"]]);
+    let partition = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "shape": "isolate-one", "mode": "drop", "cut": cut } } });
+    temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [partition], "faulty": ["n3"] }));
+    assert_says(&temblor.run_in_time("run my.toml --plan plan.json", 1), "VIOLATION of one-leader-in-the-end");
+}
