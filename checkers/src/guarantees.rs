@@ -13,7 +13,7 @@ pub const KEY: &str = "guarantees";
 /// How long two nodes may both lead, unless the description sets a bound, in us.
 pub(crate) const LEADER_OVERLAP_DEFAULT_US: u64 = 1_000_000;
 /// The keys of the object under [`KEY`].
-pub(crate) const KEYS: [&str; 12] = [
+pub(crate) const KEYS: [&str; 13] = [
     "survives",
     "recovers_from",
     "memory_safe",
@@ -25,6 +25,7 @@ pub(crate) const KEYS: [&str; 12] = [
     "messaging",
     "watches_logs",
     "leader_overlap_us",
+    "works_every_us",
     "clock_skew_us",
 ];
 
@@ -66,6 +67,9 @@ pub struct Guarantees {
     /// The bound of `one-leader-at-a-time`, us, if it is not the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_overlap_us: Option<u64>,
+    /// The longest time between two pieces of a leader's work, us.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub works_every_us: Option<u64>,
     /// For log files whose timestamps are the times of their ops: how far those of different nodes may be off, us.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_skew_us: Option<u64>,

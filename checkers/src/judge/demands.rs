@@ -31,6 +31,7 @@ use crate::messaging::{Messaging, Subscriptions};
 use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::proof::{CitedOp, Proof};
+use crate::properties::recovers;
 use crate::property::{Finding, HistoryEnd};
 use crate::tally::{Tally, ViolationKind};
 use crate::text::seconds;
@@ -135,8 +136,10 @@ pub(super) fn owed(judged: &[JudgedProperty], end: &HistoryEnd<'_>) -> Option<Ow
     // Logs that have shown nothing so far may only be written at the end, so waiting would not help.
     let awaits_deliveries = end.deliveries > 0 && delivery_promises(end).next().is_some();
     let lacks_delivery = awaits_deliveries && delivery_promises(end).any(is_unmet);
-    let lacks_leader =
-        ledger.logs.declares("leader") && ledger.reported.leaders && LEADER_PROPERTIES.into_iter().any(is_unmet);
+    let lacks_work = ledger.logs.declares("works") && is_unmet(recovers::NAME);
+    let lacks_leader = ledger.logs.declares("leader")
+        && ledger.reported.leaders
+        && (lacks_work || LEADER_PROPERTIES.into_iter().any(is_unmet));
 
     // Wait for the senders' fresh messages, and then give whatever is still missing another `settle`.
     let mut until_ns = 0;

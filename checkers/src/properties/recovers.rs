@@ -3,9 +3,11 @@
 //!
 //! Only a history whose clients kept asking can show this; its header has `settle_us`. Each key, lock and log has to be
 //! served again. If one stays unserved while a node is faulty, it may be gone with that node, so the property is
-//! unknown. It is also unknown if the attempts were too few to prove anything.
+//! unknown. It is also unknown if the attempts were too few to prove anything. For programs that only log, [`outages`] takes the
+//! place of requests.
 
 mod exits;
+mod outages;
 mod parts;
 
 use crate::ledger::Ledger;
@@ -82,6 +84,8 @@ impl Property for Recovers {
                 .unknown_if_held(unreadable_key(end))
                 .unknown_if_held(node_without_reads(end));
         }
+        finding = finding.worst(outages::check(end));
+
         // The verdict names the nodes that did not have to come back because their disks failed.
         Finding { note: end.excused().map(Note::Excused), ..finding.unknown_if_held(failed_ready_checks(end)) }
     }

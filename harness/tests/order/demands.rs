@@ -120,6 +120,13 @@ const ROWS: &[Row] = &[
     Row { name: "a backlog", subscriber: ("crawls", FLUSHED), kills: &[], code: 3, text: "a backlog", ..RIGHT },
     Row { name: "a deaf subscriber", promises: LIVE, subscriber: ("deaf", FLUSHED), text: "sub1 got neither", ..LOST },
     Row { name: "a silent publisher", publisher: ("finishes", ""), text: "pub1 sent nothing", ..DOUBT },
+    Row {
+        name: "every send fails after a restart",
+        publisher: ("refused", "flushed = true\nacknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']"),
+        kills: &[("pub1", 1_000)],
+        text: "VIOLATION of recovers",
+        ..LOST
+    },
     Row { name: "a publisher ends with an acknowledged send", publisher: ("finishes", OUTCOMES), ..RIGHT },
     Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },
     Row { name: "a probe finds a deaf node", publisher: ("finishes", PROBE), subscriber: ("deaf", FLUSHED), ..LOST },

@@ -1,4 +1,4 @@
-//! Which node a run takes for the leader, when the one that claimed last is no longer it.
+//! Which node a run takes for the leader, and whether that one still works.
 
 use serde_json::{Value, json};
 
@@ -40,4 +40,33 @@ fn a_node_that_was_left_out_returns_although_it_claimed_last() {
     let partition = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "shape": "isolate-one", "mode": "drop", "cut": cut } } });
     temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [partition], "faulty": ["n3"] }));
     assert_says(&temblor.run_in_time("run my.toml --plan plan.json", 1), "VIOLATION of one-leader-in-the-end");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_leader_has_to_work_again_as_often_as_its_description_says() {
+    for (pause_after_restart, keys, code) in [
+        ("0", "", 0),
+        ("1.5", "", 0),
+        ("99", "", 3),
+        ("1.5", "leadership.works-every = '1s'", 0),
+        ("99", "leadership.works-every = '1s'", 1),
+        ("99", "leadership.works-every = '1h'", 0),
+    ] {
+        let temblor = Temblor::new();
+        let script =
+            format!("echo leading; mkdir old || sleep {pause_after_restart}; while sleep 0.1; do echo job; done");
+        temblor.write("node.sh", script);
+        describe(
+            &temblor,
+            &format!(
+                "nodes = 1\n{keys}\npromises.logs = ['eventual-leadership']\n[[process]]\nname = 'app'\nflushed = true\n\
+                 command = ['sh', '{{here}}/node.sh']\nleader = ['leading']\nworks = ['job']"
+            ),
+        );
+        let kill =
+            json!({ "id": 1, "when": { "at_us": 700_000 }, "for_us": 100_000, "fault": { "kill": { "node": "n1" } } });
+        temblor.write_plan("my.toml --time-limit 1", &json!({ "faults": [kill] }));
+        temblor.run_in_time("run my.toml --plan plan.json", code);
+    }
 }

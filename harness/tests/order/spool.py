@@ -27,6 +27,10 @@ def publish():
             "drops-late": count == 45,
             "times-out": count % 6 == 0,
         }.get(story)
+        if life == 2 and story == "refused":
+            print("gave up", message)
+            time.sleep(0.05)
+            continue
         if not is_lost:
             with spool.open("a") as queue:
                 print(message, file=queue)

@@ -17,7 +17,7 @@ use crate::store::event_logs::texts::PatternKey;
 
 /// The promise that needs `[majority]`.
 const MAJORITY: &str = "majority-serves";
-/// The smallest value of `majority.serves-within` and `leadership.overlap`, in us.
+/// The smallest value of `majority.serves-within` and of the times of `[leadership]`, in us.
 const BOUND_MIN_US: u64 = 100_000;
 
 /// A temporary disk error, in `recovers-from`.
@@ -52,11 +52,14 @@ pub(super) struct Majority {
 
 /// The table `[leadership]`.
 #[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Leadership {
     /// How long two nodes may both lead, in us.
-    #[serde(deserialize_with = "bound")]
-    overlap: u64,
+    #[serde(default, deserialize_with = "some_bound")]
+    overlap: Option<u64>,
+    /// The longest time between two pieces of a leader's work, in us.
+    #[serde(default, deserialize_with = "some_bound")]
+    works_every: Option<u64>,
 }
 
 impl Description {
@@ -86,7 +89,8 @@ impl Description {
         guarantees.recovers_from =
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
 
-        guarantees.leader_overlap_us = self.leadership.map(|leadership| leadership.overlap);
+        guarantees.leader_overlap_us = self.leadership.and_then(|leadership| leadership.overlap);
+        guarantees.works_every_us = self.leadership.and_then(|leadership| leadership.works_every);
         guarantees.memory_safe = self.memory_safe.unwrap_or(true);
         guarantees.serves_within_us = self.serves_within_us();
         guarantees.serves_despite = self.majority.iter().flat_map(|majority| majority.despite.clone()).collect();
@@ -155,7 +159,11 @@ fn lease<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     Ok(lease_ms)
 }
 
-/// Reads `majority.serves-within` or `leadership.overlap`, in us.
+fn some_bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    bound(deserializer).map(Some)
+}
+
+/// Reads `majority.serves-within` or a time of `[leadership]`, in us.
 fn bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let bound_us = duration(deserializer)?;
     if bound_us < BOUND_MIN_US {
