@@ -8,7 +8,7 @@ use crate::runner::Need;
 const PROGRAM: &str = r#"import itertools, logging, logging.handlers, shutil, sys, time
 story = sys.argv[1]
 size = 0 if story == "copies" else 200
-logging.basicConfig(level="INFO", handlers=[logging.handlers.RotatingFileHandler("app.log", "a", size, 20)])
+logging.basicConfig(level="INFO", handlers=[logging.handlers.RotatingFileHandler("app.log", "a", size, 100)])
 logging.info("became active")
 for batch in itertools.count():
     messages = [f"{batch}-{number}" for number in range(8)]

@@ -427,6 +427,7 @@ mod tests {
             &["log 1", "mv app.log app.log.1; log 2", "mv app.log.1 app.log.2; log 3; mv app.log app.log.1; log 4"],
             &["log 1", "mv app.log app.log.1; touch app.log", "log 2 app.log.1", "log 3 app.log.1; log 4"],
             &["log 1", "log 2; mv app.log app.log.1; gzip app.log.1; log 3", "log 4"],
+            &["log 1 app.log.2; log 2 app.log.1; log 3", "log 4"],
             &["log 1", "log 2; mkdir old; mv app.log old; log 3; log 4"],
             &["log 1; log 2", "cp app.log new; log 3 new; mv new app.log", "log 4"],
             &["log 1; log 2", ": >app.log", "log 1", "log 2; log 3; log 4"],

@@ -149,6 +149,8 @@ impl Tail {
         let renamed = parts.iter().position(|part| self.file.as_ref().is_some_and(|file| file.id == part.id));
         if let Some(position) = renamed {
             self.follow_rename(position, &parts, files);
+        } else if self.file.is_none() {
+            self.follow_first_rotations(&parts, files);
         } else if is_same_file
             && let Some(copy) = files.into_iter().flatten().find(|file| self.continues_in(file, disk))
         {
@@ -187,6 +189,22 @@ impl Tail {
         }
     }
 
+    /// Queues the parts that were written before the log was first seen.
+    fn follow_first_rotations(&mut self, parts: &[Part], files: Vec<Option<LogFile>>) {
+        let log_name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut earlier = Vec::new();
+        // Of files that were created in the same instant, the one with the highest counter is usually the oldest.
+        for (part, file) in parts.iter().zip(files).rev().filter(|(part, _)| !self.old_parts.contains(&part.id)) {
+            match file {
+                // A name like `app-2.log` may as well be that of another log.
+                Some(file) if part.name.starts_with(&log_name) => earlier.push(file),
+                _ => self.continuity = Continuity::Gap,
+            }
+        }
+        earlier.sort_by_key(LogFile::creation_order);
+        self.newer_files.extend(earlier);
+    }
+
     /// Decides whether lines may be missing before a file whose predecessor was emptied, compressed or moved away.
     fn follow_replacement(&mut self, current: &LogFile, parts: &[Part]) {
         let new_parts = || parts.iter().filter(|part| !self.old_parts.contains(&part.id));
@@ -194,8 +212,7 @@ impl Tail {
             // A program may empty its log when it starts.
             Some(file) if file.id == current.id => !self.first_bytes.is_empty(),
             // One compressed part is the file that is being read.
-            Some(_) => new_parts().any(|part| !part.is_compressed()) || new_parts().count() > 1,
-            None => new_parts().count() > 0,
+            _ => new_parts().any(|part| !part.is_compressed()) || new_parts().count() > 1,
         };
         if has_gap {
             self.continuity = Continuity::Gap;

@@ -94,6 +94,11 @@ impl Location<'_> {
 }
 
 impl LogFile {
+    /// A key that sorts older files first. A served disk numbers its inodes in order.
+    pub(super) fn creation_order(&self) -> (Option<SystemTime>, u64) {
+        (self.id.created, if self.on_host.is_some() { 0 } else { self.id.inode })
+    }
+
     /// The file's length in bytes; `None` if it is gone.
     pub(super) fn length(&self, disk: Option<&ServedDisk>) -> Option<u64> {
         match &self.on_host {
