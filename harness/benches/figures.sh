@@ -14,7 +14,7 @@ measurements=(
   "storms storms"
   "sensitivity sensitivity"
   "ground-truth ground_truth 4 8001"
-  "from-logs ground_truth logs 280 7001"
+  "from-logs ground_truth logs 280 9001"
   "diagnosis ground_truth diagnosis 140 2000"
   "blame ground_truth blame 49 1000"
   "isolation ground_truth shrink 30 1000"
