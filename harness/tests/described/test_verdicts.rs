@@ -134,7 +134,7 @@ fn crashes() {
         ("echo '  a_test.go:9: it is gone'; seq 40000; exit 1", "fail-on = ['is gone'],", 1, "it is gone"),
         ("echo test_a ... ok; echo connection refused; exit 1", "fail-on = ['test_a'],", 0, "OK"),
         (
-            "echo '  assert a, it is gone'; echo ConnectionError: refused; env; seq 40000; exit 1",
+            "echo '  assert a, it is gone'; env; seq 40000; echo ConnectionError: refused; exit 1",
             "fail-on = ['is gone'],",
             0,
             "OK",

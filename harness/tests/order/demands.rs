@@ -366,7 +366,8 @@ fn a_failure_is_not_fixed_while_its_property_is_in_doubt() {
     let temblor = Temblor::new();
     let rewrite = |count: u32, lost: u32| {
         let works = format!("echo confirmed $n; [ $n = {lost} ] || echo got $n");
-        let body = format!("echo sent $n; if [ $n -le {count} ]; then {works}; else echo gave up $n; fi; sleep 0.05");
+        let body =
+            format!("echo sent $n; if [ $n -le {count} ]; then {works}; else echo gave up $n; break; fi; sleep 0.05");
         temblor.write("app.sh", format!("for n in $(seq 999); do {body}; done; exec sleep 99"));
     };
     peer(&temblor, "'sh', '{here}/app.sh'", &format!("{FLUSHED}\n{OUTCOMES}"));
@@ -374,7 +375,7 @@ fn a_failure_is_not_fixed_while_its_property_is_in_doubt() {
     temblor.violate_in_time("run my.toml --nemesis none --time-limit 0.5");
     temblor.run("regressions add results/latest").expect(0);
 
-    // The program gives up all later sends.
+    // The program gives up a send, and falls silent.
     let verify = "regressions verify --close --new-plans 1";
     rewrite(6, 0);
     assert_says(&temblor.run(verify).expect(3), "its runs were inconclusive");

@@ -46,7 +46,7 @@ const CASES: &[(&str, &str, i32, &str)] = &[
         "VIOLATION of total-order.",
     ),
     ("got a,|got a,", "--text 'deliver=got <id>' --require fifo-order", 3, "a `broadcast` pattern"),
-    ("put a,got a,got a,|put a,", "--text 'deliver=got <id>' --text 'broadcast=put <id>'", 3, "was broadcast twice"),
+    ("put a,got a,got a,|put a,", "--text 'deliver=got <id>' --text 'broadcast=put <id>'", 3, "p1 and p2 both sent"),
     ("p1 won (x) 3,|p1 won () 3,", "--text 'leader={name} won (<*>) <term>'", 0, "OK"),
     ("b 1,", "--text 'deliver=got'", 2, "needs either <id>"),
     ("hello,", "--logs", 3, "no log line matched"),
