@@ -200,6 +200,9 @@ const OFFSETS: &[Case] = &[
 ];
 
 const RECORDS: &[Case] = &[
+    (r#"{"won":2};|{"members":[{"id":1,"won":2}]};"#, r#". --text 'leader={"won":<term>}'"#, 3, "inside an array"),
+    (r#"{"won":2};|[{"id":1,"won":2}];"#, r#". --text 'leader={"won":<term>}'"#, 1, "both led term 2"),
+    (r#"{"all":[{"won":2}]};|{"all":[{"won":2}]};"#, r#". --text 'leader={"all":[{"won":<term>}]}'"#, 1, "term 2"),
     (r#"[{"at":1},{"at":2}];[{"at":3}, {"x":0,"at":4}];{"at":5} {"at":6};{"at":7};"#, ". RECORDS", 0, "deliver 7"),
     (r#"[{"at":1},{"at":3},{"at":2}];"#, ". RECORDS", 1, "offset 3 before offset 2"),
     (r#"{"z":[{"a":[{"at":1}]},{"at":2}],"a":{"b":[{"at":3}]}};"#, ". RECORDS", 0, "deliver 3"),

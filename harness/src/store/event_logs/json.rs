@@ -130,9 +130,9 @@ pub(super) fn may_have_records(line: &str) -> bool {
     line[start..].contains('[') || after_objects.any(|rest| rest.trim_start_matches([' ', ',']).starts_with('{'))
 }
 
-/// Offers each record of a line to `read`, in order. If that returns false, the arrays within the record are searched
-/// too. Returns the rest of the line, if it begins another record but is no valid JSON.
-pub(super) fn read_records<'a>(line: &'a str, read: &mut impl FnMut(&Fields<'_>) -> bool) -> Option<&'a str> {
+/// Offers each record of a line to `read`, in order, with its depth. If that returns false, the arrays within the record
+/// are searched too. Returns the rest of the line, if it begins another record but is no valid JSON.
+pub(super) fn read_records<'a>(line: &'a str, read: &mut impl FnMut(&Fields<'_>, usize) -> bool) -> Option<&'a str> {
     let mut rest = &line[first_object(line)?..];
     while rest.starts_with('{') {
         let mut values = Deserializer::from_str(rest).into_iter::<&RawValue>();
@@ -143,13 +143,13 @@ pub(super) fn read_records<'a>(line: &'a str, read: &mut impl FnMut(&Fields<'_>)
     None
 }
 
-fn read_record(record: &RawValue, depth: usize, read: &mut impl FnMut(&Fields<'_>) -> bool) {
-    if fields_of(record).is_none_or(|fields| !read(&fields)) {
+fn read_record(record: &RawValue, depth: usize, read: &mut impl FnMut(&Fields<'_>, usize) -> bool) {
+    if fields_of(record).is_none_or(|fields| !read(&fields, depth)) {
         read_nested_records(record, depth, read);
     }
 }
 
-fn read_nested_records(value: &RawValue, depth: usize, read: &mut impl FnMut(&Fields<'_>) -> bool) {
+fn read_nested_records(value: &RawValue, depth: usize, read: &mut impl FnMut(&Fields<'_>, usize) -> bool) {
     if depth == DEPTH_MAX || !value.get().contains('[') {
         return;
     }

@@ -21,6 +21,9 @@ use super::texts::{ANY, LineMatch, PatternKey};
 /// Logs that were copied from a web page have these in place of spaces.
 const NO_BREAK_SPACE: char = '\u{a0}';
 
+const NESTED_FLAW: &str = "only inside an array, which may describe other nodes (if that is an event, write the array \
+                           in the pattern; if not, add a field that only events have)";
+
 /// Matches the lines of one log against the user's patterns.
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
@@ -174,11 +177,18 @@ impl LineReader {
             return line_matches;
         }
 
-        let broken_rest = json::read_records(line, &mut |fields| {
+        let broken_rest = json::read_records(line, &mut |fields, depth| {
             let first = line_matches.len();
             for rule in &self.rules {
                 if line_matches[first..].last().is_none_or(|last| !excludes(last.key, rule.key)) {
                     line_matches.extend(rule.matches_in_record(fields));
+                }
+            }
+            // A status line may list the roles or positions of all members.
+            for matched in &mut line_matches[first..] {
+                if depth > 0 && !matched.key.is_of_messages() {
+                    matched.is_near_miss = true;
+                    matched.flaw = Some(NESTED_FLAW.to_owned());
                 }
             }
             line_matches.len() > first
