@@ -303,6 +303,10 @@ impl Judge {
         let crashed = processes.iter().filter(|node| self.ledger.nodes.get(**node).crashes > 0);
         let crashed = BTreeSet::from_iter(crashed.map(|node| self.ledger.members.first(*node)));
         self.counts.crashed = crashed.len() as u64;
+        if self.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.faulty_return) {
+            let left_out = processes.iter().filter(|node| self.ledger.nodes.get(**node).left_out_by_heal);
+            self.counts.left_out = left_out.map(|node| names.name(*node).to_owned()).collect();
+        }
         self.limits.has_too_many_nodes |= names.len() > MAX_NODES;
 
         // A history without a header, which only records what clients saw, needs no `drained` line either.

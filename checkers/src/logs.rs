@@ -27,7 +27,7 @@ pub const ACKNOWLEDGED: &str = "log-acknowledged";
 pub const REFUSED: &str = "log-refused";
 /// The `f` of a node's op: the node never learned what became of a message.
 pub const ABANDONED: &str = "log-abandoned";
-/// The `f` of the nemesis's ops that begin and end the demand.
+/// The `f` of the nemesis's ops that begin the demand, stop its senders, and end it.
 pub const DEMAND: &str = "demand";
 /// The `f` of the nemesis's note that a long fault-free period has ended.
 pub const FAULT_FREE: &str = "fault-free";

@@ -370,4 +370,7 @@ pub struct Counts {
     pub crashed: u64,
     /// Whether the history ends before its `drained` line.
     pub cut_short: bool,
+    /// The nodes that the heal left out, and that could not return as planned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<String>,
 }

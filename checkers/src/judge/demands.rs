@@ -1,7 +1,8 @@
 //! Checks that a system works again once it has had `settle` without faults.
 //!
 //! The checkers only find the messages that never arrived. This module looks at each fault-free [`Period`], and adds:
-//! - [`overdue`]: messages that were owed in the period, even if a later restart has delivered them;
+//! - [`overdue`]: messages that were owed in the period, even if a later restart has delivered them, unless [`progress`]
+//!   shows that they only waited for their turn;
 //! - [`deafness`]: running subscribers that got no fresh message;
 //! - [`senders`]: senders that sent no fresh message, so that the run has not shown that messages arrive.
 //!
@@ -12,6 +13,7 @@
 mod deafness;
 mod durability;
 mod overdue;
+mod progress;
 mod senders;
 
 use std::collections::BTreeMap;
@@ -140,6 +142,11 @@ pub(super) fn owed(judged: &[JudgedProperty], end: &HistoryEnd<'_>) -> Option<Ow
     let lacks_leader = ledger.logs.declares("leader")
         && ledger.reported.leaders
         && (lacks_work || LEADER_PROPERTIES.into_iter().any(is_unmet));
+
+    if let Some(stopped) = &monitor.stopped_senders {
+        let until_ns = if lacks_delivery { monitor.drain_end_ns(stopped, ledger) } else { 0 };
+        return Some(Owed { until_ns, lacks_delivery, lacks_leader });
+    }
 
     // Wait for the senders' fresh messages, and then give whatever is still missing another `settle`.
     let mut until_ns = 0;

@@ -100,7 +100,7 @@ impl Judge {
 
         // The order matters: sort the events, find the messages that had time to arrive (`due`), then the receivers
         // that are too far behind, and last what the lost lines can hold.
-        self.ledger.logs.close();
+        self.ledger.logs.close(self.last);
         if let Some(full_ledger) = full_ledger {
             return self.close_logs_of_group(full_ledger);
         }
@@ -232,6 +232,19 @@ impl Judge {
         senders
     }
 
+    /// When a sender that may log after it sends got its final SIGTERM, in ns.
+    fn sigterm_ns(&self) -> u64 {
+        let stopped = self.ledger.logs.monitor.as_ref().and_then(|monitor| monitor.stopped_senders.as_ref());
+        match stopped {
+            Some(stopped)
+                if stopped.nodes.iter().any(|node| self.ledger.flushing(*node) != Some(Flushing::Declared)) =>
+            {
+                stopped.at.time
+            }
+            _ => self.last.time,
+        }
+    }
+
     /// Whether missing lines can hold the broadcast of a message that `receiver` was the first to deliver, at `seen`.
     fn may_lack_broadcast(
         &self,
@@ -250,7 +263,7 @@ impl Judge {
 
         // The final SIGTERM may fall between a send and its line.
         let delay_ns = logs.monitor.as_ref().map_or(0, LogMonitor::longest_delay_ns);
-        let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS + delay_ns) > self.last.time;
+        let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS + delay_ns) > self.sigterm_ns();
 
         // A sender that logs in order can't have lost this line if it logged a later send before its cut. Without a
         // promise of order, one of its threads may stall before it logs, while the others go on.

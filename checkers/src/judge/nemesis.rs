@@ -29,7 +29,7 @@ impl Judge {
         if other.f == "part" {
             return self.record_reply_part(other);
         }
-        if self.ledger.logs.monitor.as_mut().is_some_and(|monitor| monitor.record(op, other)) {
+        if self.ledger.logs.monitor.as_mut().is_some_and(|monitor| monitor.record(op, other, names)) {
             return;
         }
         if op.kind == Kind::Info && self.record_note(op, other, names) {

@@ -4,6 +4,7 @@
 //! here, and checked for each whole group at the end.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::Ledger;
 use super::faults::Moment;
@@ -20,7 +21,7 @@ pub(crate) struct Consumers {
     /// history has sessions.
     pub forbids_gaps: bool,
     /// By node: the lines of its `session` ops. `None` unless a receiver may miss messages between its sessions.
-    sessions: Option<BTreeMap<Node, Vec<u64>>>,
+    sessions: Option<BTreeMap<Node, Vec<Moment>>>,
 }
 
 pub(crate) struct ConsumerGroup {
@@ -65,7 +66,7 @@ impl Consumers {
     /// Records the `session` op with which a node reconnects.
     pub(crate) fn record_session(&mut self, node: Node, at: Moment) {
         if let Some(sessions) = &mut self.sessions {
-            sessions.entry(node).or_default().push(at.index);
+            sessions.entry(node).or_default().push(at);
         }
     }
 
@@ -76,8 +77,17 @@ impl Consumers {
 
     /// Whether a `session` op of a node lies between these lines.
     pub(crate) fn has_session_between(&self, node: Node, from: u64, until: u64) -> bool {
-        let Some(lines) = self.sessions.as_ref().and_then(|sessions| sessions.get(&node)) else { return false };
-        lines.get(lines.partition_point(|line| *line < from)).is_some_and(|line| *line < until)
+        let lines = self.sessions_of(node);
+        lines.get(lines.partition_point(|at| at.index < from)).is_some_and(|at| at.index < until)
+    }
+
+    /// Whether a node, or another member of its consumer group, has a `session` op in this time, in ns.
+    pub(crate) fn has_session_during(&self, node: Node, times: &Range<u64>) -> bool {
+        self.peers(node).flat_map(|peer| self.sessions_of(peer)).any(|at| times.contains(&at.time))
+    }
+
+    fn sessions_of(&self, node: Node) -> &[Moment] {
+        self.sessions.as_ref().and_then(|sessions| sessions.get(&node)).map_or(&[], Vec::as_slice)
     }
 }
 

@@ -87,6 +87,8 @@ pub(crate) struct Logs {
     pub messages_at_heal: Option<usize>,
     /// The line in which the programs got SIGTERM.
     pub stopped: Option<u64>,
+    /// When the history ends, in ns, once `events` is complete.
+    end_ns: u64,
 }
 
 /// The log of one node.
@@ -164,8 +166,9 @@ impl Logs {
     }
 
     /// Ends the recording of events. If a log has a cut, this prepares them for [`LostLines`].
-    pub(crate) fn close(&mut self) {
+    pub(crate) fn close(&mut self, last: Moment) {
         self.is_closed = true;
+        self.end_ns = last.time;
         if self.nodes.values().all(|log| log.cuts.is_empty()) {
             return;
         }
@@ -199,12 +202,7 @@ impl Logs {
 
         let Some(due) = &full_history.due else { return };
         self.has_due_elsewhere = !due.is_empty();
-        let due_in_group = self.due.insert(Bits::default());
-        for (at, id) in ids.iter().enumerate() {
-            if id.is_some_and(|id| due.contains(id.at())) {
-                due_in_group.insert(at);
-            }
-        }
+        self.due = Some(in_group(due, ids));
     }
 
     /// Stops expecting `deliver` lines from a node.
@@ -295,4 +293,15 @@ impl Logs {
     pub(crate) fn has_sequences(&self) -> bool {
         self.nodes.values().any(|log| !log.sequences.is_empty())
     }
+}
+
+/// The part of a set of messages that is in one group. `ids` maps the group's message ids to those of the whole history.
+fn in_group(messages: &Bits, ids: &[Option<Id>]) -> Bits {
+    let mut part = Bits::default();
+    for (at, id) in ids.iter().enumerate() {
+        if id.is_some_and(|id| messages.contains(id.at())) {
+            part.insert(at);
+        }
+    }
+    part
 }

@@ -144,7 +144,9 @@ impl Property for Validity {
 
         let tally = tally.map(|(id, sender, violation)| violation_proof(id, sender, violation, end));
         let finding = end.finding_of_deliveries(tally, exercised, &absences);
-        finding.in_doubt_if_held(doubt).untested_if_held(untested).with_notes([ledger.logs.sends.failures()])
+        // The note on an untested property is shown as the reason for that.
+        let failures = ledger.logs.sends.failures().filter(|_| finding.exercised > 0);
+        finding.in_doubt_if_held(doubt).untested_if_held(untested).with_notes([failures])
     }
 }
 

@@ -66,7 +66,7 @@ fn draw(seed: u64) -> (Case, &'static str) {
     let (flaw, guilty) = GUILTY[seed as usize % GUILTY.len()];
     let modes = Vec::from_iter(SYSTEMS.iter().filter(|(mode, flaws)| MODES.contains(mode) && flaws.contains(&flaw)));
     let (system, _) = modes[mix(seed, &[0]) as usize % modes.len()];
-    (Case { seed, system, flaw, logging: LOGGINGS[0] }, guilty)
+    (Case { seed, system, flaw, habit: "none", logging: LOGGINGS[0] }, guilty)
 }
 
 /// The role of the node that the diagnosis names, or an empty text; `None` if the run is not red.

@@ -3,7 +3,8 @@
 
 `mode` is `live`, `durable`, `queue`, or `group` for a queue whose topics each have one consumer at a time.
 `sends` says how a publisher logs: `before` it sends and retries, `after` the
-acknowledgement, or with `outcomes`. `truth` exits with 1 if the journal shows a broken promise.
+acknowledgement, or with `outcomes`. `truth` exits with 1 if the journal shows a broken promise. With `habit=priorities`,
+a queue hands out its newest message first, to workers that can't keep up.
 
     drops       the server acknowledges its message number `at`, and discards it
     forgets     the server keeps its messages only in memory
@@ -14,6 +15,7 @@ acknowledgement, or with `outcomes`. `truth` exits with 1 if the journal shows a
     blocks      a publisher hangs at its first failed send
     late        the server confirms a live subscription a second before it takes effect
     misroutes   a subscriber gets its message number `at` under the other topic
+    refuses     the server refuses every message once it has been restarted
 """
 
 import itertools
@@ -26,6 +28,7 @@ from pathlib import Path
 
 from common import (
     FLAW,
+    HABIT,
     NAME,
     SETTINGS,
     Connection,
@@ -35,6 +38,7 @@ from common import (
     read_journal,
     record,
     serve,
+    start_slowly,
 )
 
 MODE = SETTINGS["mode"]
@@ -46,6 +50,8 @@ LEASE_S = 1.0
 # How long `acks-first` keeps a message in memory.
 HOLD_S = 0.3
 LATE_S = 1.0
+# How long a worker takes for a message, if it can't keep up.
+WORK_S = 0.06
 # The messages of the last seconds may still be on their way.
 IN_FLIGHT_S = 2.0
 
@@ -59,6 +65,7 @@ class Server:
         # By topic: its consumer, and until when that keeps it.
         self.owners: dict[str, tuple[str, float]] = {}
         self.received = 0
+        self.refuses = FLAW == "refuses" and count_life() > 1
         self.held: str | None = None
         self.store = Path("store")
         self.store.touch()
@@ -92,7 +99,7 @@ class Server:
 
     def next_message(self, consumer: str, first: int) -> str | None:
         now = time.time()
-        for message in self.messages[first:]:
+        for message in reversed(self.messages) if HABIT == "priorities" else self.messages[first:]:
             if (consumer, message) not in self.acknowledged and self.leases.get(message, 0) < now:
                 if MODE == "queue":
                     self.leases[message] = now + LEASE_S
@@ -120,6 +127,9 @@ class Server:
                 time.sleep(POLL_S)
                 first = len(self.messages)
                 return ""
+            if request[0] == "publish" and self.refuses:
+                record("refused")
+                return "full"
             with self.changed:
                 if request[0] == "next" and MODE == "group":
                     return self.changed.wait_for(lambda: self.next_of_own_topics(request[1]), POLL_S) or ""
@@ -156,7 +166,8 @@ class Publisher:
     def attempt(self, message: str) -> bool:
         try:
             self.connection = self.connection or Connection()
-            self.connection.ask(f"publish {NAME} {message}")
+            if self.connection.ask(f"publish {NAME} {message}") != ["ok"]:
+                raise ConnectionRefusedError
         except OSError:
             self.connection = None
             if FLAW == "blocks":
@@ -201,6 +212,7 @@ def topic_of(message: str, count: int) -> str:
 def subscribe() -> None:
     log = Log()
     life = count_life()
+    start_slowly(life)
     # One of the subscribers has the flaw. Of workers, all need it, since the others would take over.
     is_flawed = FLAW == "deaf" and (MODE == "queue" or NAME.endswith("1"))
     held: list[tuple[float, str]] = []
@@ -220,6 +232,7 @@ def subscribe() -> None:
                 held += [(time.time() + HOLD_S * (FLAW == "acks-first"), message) for message in messages]
                 while held and held[0][0] <= time.time():
                     message = held.pop(0)[1]
+                    time.sleep(WORK_S * (HABIT == "priorities"))
                     record("handled", message, f"{life}.{session}")
                     log.line(f"got {message} from {topic_of(message, next(counter))}")
                 for message in messages:
@@ -274,7 +287,7 @@ def is_broken() -> bool:
         return True
     if MODE == "live" and any(entry.event == "deaf" for entry in journal):
         return True
-    if any(entry.event == "misrouted" for entry in journal):
+    if any(entry.event in ("misrouted", "refused") for entry in journal):
         return True
     if MODE in ("queue", "group"):
         return not sent <= {entry.details[0] for entry in handled} or MODE == "group" and has_swap(handled, sent)

@@ -3,6 +3,7 @@
 Their settings are arguments of the form KEY=VALUE.
 """
 
+import logging.handlers
 import os
 import signal
 import socket
@@ -16,11 +17,13 @@ from typing import NamedTuple
 SETTINGS = dict(argument.split("=", 1) for argument in sys.argv[2:])
 NAME = SETTINGS.get("name", "")
 FLAW = SETTINGS.get("flaw", "none")
+HABIT = SETTINGS.get("habit", "none")
 JOURNAL = Path(SETTINGS["folder"], "journal")
 PORT = 7000
 TIMEOUT_S = 0.6
 BLOCK_BYTES = 4096
 FLUSH_INTERVAL_S = 0.3
+SLOW_START_S = 6.0
 
 
 class Entry(NamedTuple):
@@ -48,13 +51,22 @@ def count_life() -> int:
         return lives.tell()
 
 
+def start_slowly(life: int) -> None:
+    if HABIT == "slow-start" and life == 1:
+        time.sleep(SLOW_START_S)
+
+
 class Log:
-    """Writes lines at once, through Python's own buffer, in blocks, or on a timer."""
+    """Writes lines at once, through Python's own buffer, in blocks, on a timer, or to files that it rotates."""
 
     def __init__(self) -> None:
         self.writes = SETTINGS["writes"]
         self.pending = b""
         self.lock = threading.RLock()
+        if self.writes == "rotated":
+            logging.getLogger().addHandler(
+                logging.handlers.RotatingFileHandler("app.log", maxBytes=BLOCK_BYTES, backupCount=3)
+            )
         if self.writes == "timer":
             threading.Thread(target=self.flush_regularly, daemon=True).start()
         if SETTINGS.get("at-exit") == "flushes":
@@ -64,6 +76,9 @@ class Log:
         text = f"{time.strftime('%F %T')} INFO [{NAME}] {text}"
         if self.writes == "print":
             print(text)
+            return
+        if self.writes == "rotated":
+            logging.getLogger().warning(text)
             return
         with self.lock:
             self.pending += f"{text}\n".encode()

@@ -9,6 +9,7 @@ shows a broken promise. With `mode=lease`, those are one leader at a time, and t
     clings     a leader that has lost its lease goes on leading
     retires    a candidate never asks again once it has led
     straggles  one candidate never leads, and never follows another leader than its first
+    idles      leaders renew their lease, but none works again once any candidate has restarted or lost a request
 """
 
 import sys
@@ -28,6 +29,7 @@ from common import (
     read_journal,
     record,
     serve,
+    start_slowly,
 )
 
 LEASE_S = 1.0
@@ -40,6 +42,8 @@ FINAL_S = 2.5
 # A leader that has not worked for so long was paused, and two that work together for so long break the lease.
 IDLE_S = 0.8
 OVERLAP_S = 1.5
+# This file exists once the system has met a fault.
+DISTURBED = JOURNAL.with_name("disturbed")
 
 
 class Server:
@@ -96,11 +100,14 @@ class Candidate:
             return self.connection.ask(request)
         except OSError:
             self.connection = None
+            DISTURBED.touch()
             return []
 
     def work(self, term: str) -> bool:
         """Does a piece of work, and returns whether the lease was renewed."""
-        if SETTINGS["mode"] == "lease":
+        if FLAW == "idles" and DISTURBED.exists():
+            record("idles")
+        elif SETTINGS["mode"] == "lease":
             record("works", term)
             self.log.line("working")
         return bool(self.ask(f"renew {NAME} {term}"))
@@ -130,7 +137,11 @@ class Candidate:
         self.ask(f"release {NAME} {term}")
 
     def run(self) -> None:
-        record("starts", count_life())
+        life = count_life()
+        record("starts", life)
+        start_slowly(life)
+        if life > 1:
+            DISTURBED.touch()
         has_retired = False
         while True:
             if SETTINGS["mode"] == "lease":
@@ -142,6 +153,9 @@ class Candidate:
 
 def breaks_lease() -> bool:
     journal = read_journal()
+    if any(entry.event == "idles" for entry in journal):
+        return True
+
     # By node: the first and the last work of its current series.
     series: dict[str, tuple[float, float]] = {}
     for entry in journal:

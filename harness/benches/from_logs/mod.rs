@@ -1,8 +1,9 @@
 //! Compares verdicts from clients' logs with what really happened:
 //! `cargo bench --workspace --bench ground_truth -- logs [RUNS] [FIRST_SEED]`.
 //!
-//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py` in its four modes,
-//! `election.py` in its two, and `chat.py`. They keep a journal beside their logs, which tells whether a promise was broken.
+//! Each seed draws a system, a flaw or none, a harmless habit, a way of logging, and a plan. The systems are `broker.py` in
+//! its four modes, `election.py` in its two, `heartbeats.py` and `chat.py`. They keep a journal beside their logs, which tells
+//! whether a promise was broken. If `TEMBLOR_EARLIER` names another build, the first correct cases are timed with both.
 
 pub(crate) mod blame;
 
@@ -11,30 +12,35 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 use std::{env, fs, thread};
 
 use anyhow::Result;
 use serde_json::Value;
 use temblor_workloads::chance::mix;
 
-use super::{ExitCodes, JOBS, SECONDS, SHARED, figures, runs_in, temblor};
+use super::{ExitCodes, JOBS, SECONDS, SHARED, THIS_BUILD, figures, output, runs_in, temblor};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/from_logs");
 /// The time that a demand should add to a correct run at most.
 const SLOW_S: f64 = 2.0;
+/// How many cases are timed with an earlier build too.
+const TIMED_CASES: usize = 24;
 /// The systems, each with its flaws.
-const SYSTEMS: [(&str, &[&str]); 7] = [
-    ("live", &["drops", "swaps", "deaf", "pretends", "blocks", "late"]),
-    ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks", "misroutes"]),
-    ("queue", &["drops", "forgets", "acks-first", "deaf", "pretends", "blocks"]),
+const SYSTEMS: [(&str, &[&str]); 8] = [
+    ("live", &["drops", "swaps", "deaf", "pretends", "blocks", "late", "refuses"]),
+    ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks", "misroutes", "refuses"]),
+    ("queue", &["drops", "forgets", "acks-first", "deaf", "pretends", "blocks", "refuses"]),
     ("election", &["forgets", "stuck", "clings", "retires"]),
     ("group", &["drops", "swaps", "acks-first"]),
-    ("lease", &["clings", "straggles"]),
+    ("lease", &["clings", "straggles", "idles"]),
+    ("heartbeats", &["clings"]),
     ("chat", &["drops"]),
 ];
 const LEASE_PROMISES: &str = "'one-leader-at-a-time', 'all-follow-the-leader'";
-const LOGGINGS: [Logging; 7] = [
+const LOGGINGS: [Logging; 8] = [
     Logging { name: "flushed, declared", writes: "at-once", key: "flushed = true" },
+    Logging { name: "rotated files, declared", writes: "rotated", key: "flushed = true\nlog-file = '{data}/app.log'" },
     Logging { name: "flushed, no key", writes: "at-once", key: "" },
     Logging { name: "plain print, declared", writes: "print", key: "flushed = true" },
     Logging { name: "on a timer, declared", writes: "timer", key: "flushed = '400ms'" },
@@ -55,6 +61,8 @@ struct Case {
     seed: u64,
     system: &'static str,
     flaw: &'static str,
+    /// What the system does that is unusual, but correct.
+    habit: &'static str,
     logging: Logging,
 }
 
@@ -95,6 +103,25 @@ pub(crate) fn main() {
     let count = demands_s.len();
     let median_s = figures::median(&mut demands_s);
     println!("\nThe demand added {median_s:.1} s to a correct run at the median, and over 2 s to {slow} of {count}.");
+
+    if let Ok(earlier) = env::var("TEMBLOR_EARLIER") {
+        let cases = (first_seed..).map(Case::draw).filter(|case| case.flaw == "none");
+        let cases = Vec::from_iter(cases.take(TIMED_CASES));
+        let added_s = Mutex::new(Vec::new());
+        thread::scope(|scope| {
+            for share in cases.chunks(TIMED_CASES.div_ceil(JOBS)) {
+                scope.spawn(|| {
+                    let seconds =
+                        Vec::from_iter(share.iter().map(|case| case.added_s(&earlier).expect("a run failed")));
+                    added_s.lock().unwrap().extend(seconds);
+                });
+            }
+        });
+        let median_s = figures::median(&mut added_s.into_inner().unwrap());
+        println!(
+            "At the median of {TIMED_CASES} correct cases, this build took {median_s:.1} s longer than the other."
+        );
+    }
 }
 
 impl Case {
@@ -102,7 +129,13 @@ impl Case {
         let pick = |label: u64, count: usize| mix(seed, &[label]) as usize % count;
         let (system, flaws) = SYSTEMS[pick(0, SYSTEMS.len())];
         let flaw = if pick(1, 3) == 0 { "none" } else { flaws[pick(2, flaws.len())] };
-        Self { seed, system, flaw, logging: LOGGINGS[pick(3, LOGGINGS.len())] }
+        let habit = match (system, pick(8, 6)) {
+            ("chat", _) => "none",
+            (_, 0) => "slow-start",
+            ("queue", 1..=3) => "priorities",
+            _ => "none",
+        };
+        Self { seed, system, flaw, habit, logging: LOGGINGS[pick(3, LOGGINGS.len())] }
     }
 
     /// Runs the case and counts its exit code. Keeps its files if that differs from the truth.
@@ -118,18 +151,13 @@ impl Case {
         let mut results = results.lock().unwrap();
         results.codes.entry((self.logging.name, is_broken)).or_default().count(code);
         if !is_broken {
-            let seconds = demands_s(folder.path())?;
-            if seconds > SLOW_S {
-                let Self { seed, system, flaw, logging } = self;
-                println!("seed {seed}, {system}, flaw {flaw}, {}: the demand took {seconds:.1} s", logging.name);
-            }
-            results.demands_s.push(seconds);
+            results.demands_s.push(demands_s(folder.path())?);
         }
         if code != i32::from(is_broken) {
-            let Self { system, flaw, logging, .. } = self;
+            let Self { seed, system, flaw, habit, logging } = self;
             let truth = if is_broken { "broken" } else { "correct" };
             println!(
-                "{system}, flaw {flaw}, {}: {truth}, but exit code {code} in {}",
+                "seed {seed}, {system}, flaw {flaw}, habit {habit}, {}: {truth}, but exit code {code} in {}",
                 logging.name,
                 folder.path().display()
             );
@@ -152,21 +180,36 @@ impl Case {
 
     /// Makes the run in this folder. Returns its exit code and its output.
     fn run(&self, folder: &Path) -> Result<(i32, String)> {
+        temblor(&self.prepare(folder)?, folder)
+    }
+
+    /// How much longer the run takes than with another build, in seconds.
+    fn added_s(&self, earlier: &str) -> Result<f64> {
+        let time_s = |program: &str| -> Result<f64> {
+            let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+            let arguments = self.prepare(folder.path())?;
+            let began = Instant::now();
+            output(program, &arguments, folder.path())?;
+            Ok(began.elapsed().as_secs_f64())
+        };
+        Ok(time_s(THIS_BUILD)? - time_s(earlier)?)
+    }
+
+    /// Writes the description to this folder. Returns the arguments of the run.
+    fn prepare(&self, folder: &Path) -> Result<String> {
         let description = match self.system {
             "chat" => self.describe_chat(),
+            "heartbeats" => self.describe_heartbeats(),
             "election" | "lease" => self.describe_election(),
             _ => self.describe_broker(),
         };
         fs::write(folder.join("system.toml"), description)?;
-        temblor(
-            &format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed),
-            folder,
-        )
+        Ok(format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed))
     }
 
     fn program(&self) -> String {
         match self.system {
-            "chat" => format!("{HERE}/chat.py"),
+            "chat" | "heartbeats" => format!("{HERE}/{}.py", self.system),
             "election" | "lease" => format!("{HERE}/election.py"),
             _ => format!("{HERE}/broker.py"),
         }
@@ -174,14 +217,14 @@ impl Case {
 
     /// The beginning of a role's process.
     fn process(&self, role: &str, part: &str) -> String {
-        let Self { seed, system, flaw, logging } = *self;
+        let Self { seed, system, flaw, habit, logging } = *self;
         let at = 20 + mix(seed, &[4]) % 100;
         let at_exit = ["flushes", "dies"][mix(seed, &[5]) as usize % 2];
-        let others = if system == "chat" { "peers={peers}" } else { "server={server.first.address}" };
+        let others = if part == "peer" { "peers={peers}" } else { "server={server.first.address}" };
         format!(
             "[[role.{role}.process]]\nname = '{part}'\nenvironment.PYTHONDONTWRITEBYTECODE = '1'\n\
              command = ['{}', '{part}', 'folder={SHARED}', 'name={{name}}', '{others}', 'mode={system}', \
-             'flaw={flaw}', 'at={at}', 'writes={}', 'at-exit={at_exit}', 'sends={}']",
+             'flaw={flaw}', 'habit={habit}', 'at={at}', 'writes={}', 'at-exit={at_exit}', 'sends={}']",
             self.program(),
             logging.writes,
             self.sends()
@@ -190,7 +233,7 @@ impl Case {
 
     /// How a publisher logs. One that is declared to be flushed does so before it sends.
     fn sends(&self) -> &'static str {
-        let styles: &[&str] = if self.logging.key == "flushed = true" {
+        let styles: &[&str] = if self.logging.key.starts_with("flushed = true") {
             &["before", "outcomes"]
         } else {
             &["before", "outcomes", "after"]
@@ -242,10 +285,20 @@ impl Case {
         )
     }
 
+    fn describe_heartbeats(&self) -> String {
+        format!(
+            "format = 1\nabout = 'a stand-in'\nmodel = {{ settle = '3s', patience = '600ms' }}\n\
+             promises.logs = ['eventual-leadership', 'one-leader-in-the-end']\n[role.member]\nnodes = 3\n\
+             each.peers = '{{address}}'\n{}\nleader = ['leading now']\nfollows = ['following <node>']\n{}\n",
+            self.process("member", "peer"),
+            self.logging.key
+        )
+    }
+
     fn describe_election(&self) -> String {
         let (promises, patterns) = match (self.system, mix(self.seed, &[7]) % 2) {
             ("election", _) => ("'one-leader-per-term', 'eventual-leadership', 'one-leader-in-the-end'", ""),
-            (_, 0) => (LEASE_PROMISES, "follows = ['following <node>']"),
+            (_, 0) if self.flaw != "idles" => (LEASE_PROMISES, "follows = ['following <node>']"),
             _ => (LEASE_PROMISES, "follows = ['following <node>']\nworks = ['working']"),
         };
         let clients = format!(
@@ -254,7 +307,9 @@ impl Case {
             self.process("app", "candidate"),
             self.logging.key
         );
-        self.describe(&format!("promises.logs = [{promises}]"), &clients)
+        let has_pace = patterns.contains("works") && mix(self.seed, &[9]).is_multiple_of(2);
+        let pace = if has_pace { "leadership.works-every = '2s'" } else { "" };
+        self.describe(&format!("{pace}\npromises.logs = [{promises}]"), &clients)
     }
 }
 

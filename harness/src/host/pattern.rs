@@ -6,6 +6,8 @@ mod ids;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
+
 pub(crate) use folding::folded;
 pub(crate) use frames::is_stack_frame;
 
@@ -19,6 +21,23 @@ const TAIL_BYTES: usize = 400;
 /// What comes before the message in JSON and in logfmt.
 const MESSAGE_KEYS: [&str; 6] =
     [r#""msg":""#, r#""msg": ""#, r#""message":""#, r#""message": ""#, r#" msg=""#, r#" message=""#];
+
+/// The most templates that [`Templates`] remembers.
+const REMEMBERED_MAX: usize = 1_000;
+
+/// Remembers the templates of recent lines, since most lines of a busy log differ only in their digits.
+#[derive(Debug, Default)]
+pub(crate) struct Templates(HashMap<Vec<u8>, String>);
+
+impl Templates {
+    pub(crate) fn of(&mut self, line: &str) -> String {
+        if self.0.len() == REMEMBERED_MAX {
+            self.0.clear();
+        }
+        let shape = line.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).collect();
+        self.0.entry(shape).or_insert_with(|| template(line)).clone()
+    }
+}
 
 /// The template of a line or a path. Each sequence of numbers, ids and times, with the punctuation between them,
 /// becomes one `*`.

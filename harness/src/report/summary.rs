@@ -73,6 +73,10 @@ pub(crate) fn unpromised(verdict: &Verdict) -> Vec<&str> {
 pub(crate) fn figures(verdict: &Verdict) -> Vec<String> {
     let mut figures = Vec::from_iter(activity_line(verdict));
     figures.push(effective_faults_line(&verdict.counts));
+    if !verdict.counts.left_out.is_empty() {
+        let names = verdict.counts.left_out.join(", ");
+        figures.push(wrap(&format!("left out of the heal, and not checked in the end: {names}"), 0));
+    }
     if let Some(profile) = verdict.disk_profile() {
         figures.push(format!("disks: served by temblor, with the guarantees of {profile}"));
     }
@@ -114,10 +118,11 @@ pub(crate) fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bo
         return false;
     }
 
-    // Only requests can show that a system serves again.
+    // Only requests or fresh messages can show that a system works again.
     if property.property == "recovers"
         && property.judgement == Judgement::Valid
         && property.exercised + counts.invoked == 0
+        && property.reason.is_none()
     {
         return false;
     }

@@ -77,6 +77,8 @@ pub enum Command {
     Probe(Vec<usize>),
     /// Judge the history so far, and report which deliveries or leaders are still owed.
     JudgePreview,
+    /// End the daemons of these nodes for good, as at the end of a run.
+    StopSenders(Vec<usize>),
 
     /// Keep all details that explain why a node misbehaved. `what` follows its name in the note.
     ExplainMisbehaviour { node: usize, what: String },

@@ -44,6 +44,18 @@ impl Connections {
         self.last_used_ns.iter().any(|(route, time_ns)| is_from_node(route) && *time_ns >= self.link_fault_ns)
     }
 
+    /// Whether another node has connected to this one.
+    pub(crate) fn is_called(&self, node: usize) -> bool {
+        self.last_used_ns.keys().any(|route| route.server == node)
+    }
+
+    /// The nodes with which this one has exchanged packets.
+    pub(crate) fn partners_of(&self, node: usize) -> BTreeSet<usize> {
+        let ends =
+            self.last_used_ns.keys().flat_map(|route| [(route.client, route.server), (route.server, route.client)]);
+        ends.filter(|(own, other)| *own == node && *other != node).map(|(_, other)| other).collect()
+    }
+
     /// The kinds of connection that the run has had: the roles of client and server, and the port.
     pub(crate) fn kinds(&self, layout: &Layout) -> BTreeSet<ConnectionKind> {
         let mut ports: BTreeMap<(&str, &str), BTreeSet<Option<u16>>> = BTreeMap::new();

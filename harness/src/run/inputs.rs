@@ -127,7 +127,7 @@ pub enum Input {
     /// A server listens on a Unix socket that tests can reach.
     SharedSocket,
     /// A node has logged a line.
-    LogLine { node: usize, line: String },
+    LogLine { node: usize, line: String, template: String },
     /// A node has logged a crash, or a line that the description forbids.
     ForbiddenLine { node: usize, hit: ForbiddenMatch },
     /// The stack trace of a programming error that is no crash.
@@ -136,6 +136,8 @@ pub enum Input {
     LastError { node: usize, error: Option<String> },
     /// The log of a node shows that it no longer leads. The line enters the history after the run.
     SteppedDown(usize),
+    /// The log of a node has its first subscription or delivery.
+    Receiving(usize),
     /// A process has written a line through the Antithesis SDK, such as an assertion.
     SdkLine { node: usize, process: String, line: Vec<u8> },
     /// The failed calls of this node have left none of its files incomplete.
@@ -256,6 +258,7 @@ impl Input {
                 | Self::ExitCause { .. }
                 | Self::LastError { .. }
                 | Self::SteppedDown(_)
+                | Self::Receiving(_)
                 | Self::DaemonTerminated { .. }
                 | Self::TestFiles { .. }
                 | Self::Traffic(_)

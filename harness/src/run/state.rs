@@ -242,6 +242,12 @@ impl<'a> Run<'a> {
                 .any(|property| judges(self.task.header, property))
     }
 
+    /// The nodes that have a log pattern for this kind of event.
+    pub(crate) fn nodes_that_log(&self, key: &str) -> Vec<usize> {
+        let names = self.guarantees.logs.get(key).map_or(&[][..], Vec::as_slice);
+        (0..self.task.plan.nodes.len()).filter(|node| names.contains(&self.task.plan.nodes[*node])).collect()
+    }
+
     /// Whether the description has a log pattern for this kind of event, such as `deliver`.
     fn logs_event(&self, key: &str) -> bool {
         self.guarantees.watches_logs && self.guarantees.logs.contains_key(key)

@@ -106,6 +106,10 @@ impl Temblor {
     pub(crate) fn write_plan(&self, words: &str, keys: &Value) {
         let drawn = self.run(&format!("plan {words} --nemesis none --seed 1")).expect(0);
         let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
+        // A test's faults come at fixed times after the start.
+        if let Some(surroundings) = plan.get_mut("surroundings").and_then(Value::as_object_mut) {
+            surroundings.remove("warms_up");
+        }
         keys.as_object().unwrap().iter().for_each(|(key, value)| plan[key] = value.clone());
         self.write("plan.json", plan.to_string());
     }

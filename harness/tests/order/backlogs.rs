@@ -48,10 +48,8 @@ impl Queue {
     fn check(self, code: i32) -> Ended {
         let demand_ms = self.heal_ms + SETTLE_MS;
         let end_ms = demand_ms + 500 + SETTLE_MS;
-        let mut ops = vec![op(0, "nemesis", "info", "run", &self.header())];
-        for node in ["server", "producer", "w1", "w2"] {
-            ops.push(op(1, node, "info", "start", &json!({ "incarnation": 1 })));
-        }
+        let subscriptions = if self.promise == "fifo-order" { "from-now" } else { "from-start" };
+        let mut ops = beginning(self.promise, subscriptions);
         ops.extend(self.jobs(end_ms));
         ops.extend(self.restart_ms.into_iter().flat_map(restart));
 
@@ -65,30 +63,7 @@ impl Queue {
             op(end_ms, "nemesis", "ok", "drained", &json!({})),
         ]);
 
-        ops.sort_by_key(|op| op["time"].as_u64());
-        let mut history = String::new();
-        for (index, mut op) in ops.into_iter().enumerate() {
-            op["index"] = index.into();
-            history += &format!("{op}\n");
-        }
-        let temblor = Temblor::new();
-        temblor.write("history.jsonl", history);
-        temblor.run("check history.jsonl").expect(code)
-    }
-
-    fn header(self) -> Value {
-        let role = |name: &str, nodes: &[&str]| json!({ "name": name, "nodes": nodes, "serves": name != "server", "faulty_max": 1 });
-        let subscriptions = if self.promise == "fifo-order" { "from-now" } else { "from-start" };
-        json!({
-            "format": 1, "system": "queue", "nodes": ["server", "producer", "w1", "w2"], "crashes": "recover", "faulty_max": 3,
-            "ok": "delivered", "promises": { self.promise: "always" }, "settle_us": SETTLE_MS * 1_000,
-            "roles": [role("server", &["server"]), role("producer", &["producer"]), role("worker", &WORKERS)],
-            "guarantees": {
-                "logs": { "acknowledged": ["producer"], "broadcast": ["producer"], "deliver": WORKERS },
-                "messaging": { "subscriptions": subscriptions, "consumer_groups": [WORKERS] },
-                "watches_logs": true,
-            },
-        })
+        check(ops).expect(code)
     }
 
     /// The sends and the deliveries until this time.
@@ -121,11 +96,44 @@ impl Queue {
     }
 }
 
-fn op(ms: u64, process: &str, kind: &str, f: &str, value: &Value) -> Value {
+/// The first line of a history, and the starts of its nodes.
+pub(super) fn beginning(promise: &str, subscriptions: &str) -> Vec<Value> {
+    let role = |name: &str, nodes: &[&str]| json!({ "name": name, "nodes": nodes, "serves": name != "server", "faulty_max": 1 });
+    let header = json!({
+        "format": 1, "system": "queue", "nodes": ["server", "producer", "w1", "w2"], "crashes": "recover", "faulty_max": 3,
+        "ok": "delivered", "promises": { promise: "always" }, "settle_us": SETTLE_MS * 1_000,
+        "roles": [role("server", &["server"]), role("producer", &["producer"]), role("worker", &WORKERS)],
+        "guarantees": {
+            "logs": { "acknowledged": ["producer"], "broadcast": ["producer"], "deliver": WORKERS },
+            "messaging": { "subscriptions": subscriptions, "consumer_groups": [WORKERS] },
+            "watches_logs": true,
+        },
+    });
+    let mut ops = vec![op(0, "nemesis", "info", "run", &header)];
+    for node in ["server", "producer", "w1", "w2"] {
+        ops.push(op(1, node, "info", "start", &json!({ "incarnation": 1 })));
+    }
+    ops
+}
+
+/// Checks these ops, in the order of their times.
+pub(super) fn check(mut ops: Vec<Value>) -> Ended {
+    ops.sort_by_key(|op| op["time"].as_u64());
+    let mut history = String::new();
+    for (index, mut op) in ops.into_iter().enumerate() {
+        op["index"] = index.into();
+        history += &format!("{op}\n");
+    }
+    let temblor = Temblor::new();
+    temblor.write("history.jsonl", history);
+    temblor.run("check history.jsonl")
+}
+
+pub(super) fn op(ms: u64, process: &str, kind: &str, f: &str, value: &Value) -> Value {
     json!({ "time": ms * 1_000_000, "process": process, "type": kind, "f": f, "value": value })
 }
 
-fn restart(ms: u64) -> [Value; 4] {
+pub(super) fn restart(ms: u64) -> [Value; 4] {
     let kill = json!({ "id": 1, "class": "kill", "node": "server" });
     [
         op(ms, "nemesis", "invoke", "kill", &kill),

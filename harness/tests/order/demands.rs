@@ -11,7 +11,7 @@ const LIVE: &str = "subscriptions = 'from-now'\npromises.logs = ['fifo-order', '
 const FLUSHED: &str = "flushed = true";
 const ON_A_TIMER: &str = "flushed = '600ms'";
 const OUTCOMES: &str = "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']";
-const PROBE: &str = "probe = ['sh', '-c', 'echo {id} >>{here}/spool']";
+const PROBE: &str = "probe = ['sh', '-c', 'echo {id} >>{data}/../spool']";
 const PLAIN_OK: &str = "OK: every promised property held";
 
 /// A run of `spool.py`. Each client has a story, and more keys.
@@ -21,6 +21,8 @@ struct Row {
     promises: &'static str,
     publisher: (&'static str, &'static str),
     subscriber: (&'static str, &'static str),
+    /// Whether the publisher's role is declared to be a client, so that the run may stop it.
+    has_client: bool,
     /// The nodes to kill, each with the time in ms.
     kills: &'static [(&'static str, u64)],
     code: i32,
@@ -32,12 +34,14 @@ const RIGHT: Row = Row {
     promises: DURABLE,
     publisher: ("right", OUTCOMES),
     subscriber: ("right", FLUSHED),
+    has_client: false,
     kills: &[("sub1", 1_000)],
     code: 0,
     text: PLAIN_OK,
 };
 const LOST: Row = Row { code: 1, text: "VIOLATION of validity", ..RIGHT };
 const DOUBT: Row = Row { code: 3, ..RIGHT };
+const DRAINED: Row = Row { has_client: true, subscriber: ("lags", FLUSHED), kills: &[], ..RIGHT };
 const ROWS: &[Row] = &[
     RIGHT,
     // What a kill has cut off.
@@ -127,7 +131,12 @@ const ROWS: &[Row] = &[
         text: "VIOLATION of recovers",
         ..LOST
     },
-    Row { name: "a publisher ends with an acknowledged send", publisher: ("finishes", OUTCOMES), ..RIGHT },
+    Row {
+        name: "a publisher ends with an acknowledged send",
+        publisher: ("finishes", OUTCOMES),
+        text: "untested: no fresh message arrived",
+        ..RIGHT
+    },
     Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },
     Row { name: "a probe finds a deaf node", publisher: ("finishes", PROBE), subscriber: ("deaf", FLUSHED), ..LOST },
     Row {
@@ -141,6 +150,24 @@ const ROWS: &[Row] = &[
         publisher: ("finishes", "probe = ['false', '{id}']"),
         text: "the `probe` command failed",
         ..DOUBT
+    },
+    // The stop of the senders.
+    Row { name: "a backlog is worked off", ..DRAINED },
+    Row { name: "the newest jobs come first", subscriber: ("newest-first", FLUSHED), ..DRAINED },
+    Row { name: "a loss behind a backlog", publisher: ("drops-late", OUTCOMES), code: 1, text: LOST.text, ..DRAINED },
+    Row {
+        name: "a publisher ignores SIGTERM",
+        publisher: ("drops-and-stays", OUTCOMES),
+        kills: &[],
+        has_client: true,
+        ..LOST
+    },
+    Row {
+        name: "an outbox stops with its publisher",
+        publisher: ("outbox", OUTCOMES),
+        code: 3,
+        text: "server = true",
+        ..DRAINED
     },
     // Stretches without faults.
     Row {
@@ -189,9 +216,10 @@ impl Row {
     fn run(&self) {
         let temblor = Temblor::new();
         let role = |part: &str, (story, keys): (&str, &str), pattern: &str| {
+            let is_server = part == "sub" || !self.has_client;
             format!(
-                "[role.{part}]\nready = ['test', '-e', '/run/up']\n[[role.{part}.process]]\nname = '{part}'\n\
-                 command = ['{HERE}/spool.py', '{part}', '{{here}}/spool', '{story}']\n{pattern}\n{keys}\n"
+                "[role.{part}]\nserver = {is_server}\nready = ['test', '-e', '/run/up']\n[[role.{part}.process]]\nname = '{part}'\n\
+                 command = ['{HERE}/spool.py', '{part}', '{{data}}/../spool', '{story}']\n{pattern}\n{keys}\n"
             )
         };
         let subscriber = role("sub", self.subscriber, "deliver = ['got <id>']");
@@ -330,6 +358,26 @@ fn peer(temblor: &Temblor, command: &str, keys: &str) {
              broadcast = ['sent <id>']\ndeliver = ['got <id>']\n{keys}"
         ),
     );
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_subscriber_may_miss_the_only_message_of_a_topic_only_if_it_has_reconnected() {
+    // The demand begins after about 3.3 s, and the second message of `news` is the only one that it waits for.
+    for (after_loss, code) in [("true", 1), ("echo subscribed", 3)] {
+        let temblor = Temblor::new();
+        let chatter = "for n in $(seq 999); do echo sent c$n on chat; echo got c$n on chat; sleep 0.1; done";
+        let news = "echo sent 1 on news; echo got 1 on news; sleep 3.7; echo sent 2 on news";
+        temblor.write("app.sh", format!("echo subscribed; ({news}; sleep 1; {after_loss}) & {chatter}"));
+        describe(
+            &temblor,
+            &format!(
+                "nodes = 1\n{LIVE}\n[[process]]\nname = 'app'\ncommand = ['sh', '{{here}}/app.sh']\n{FLUSHED}\n\
+                 broadcast = ['sent <id> on <group>']\ndeliver = ['got <id> on <group>']\nsubscribed = ['subscribed']"
+            ),
+        );
+        temblor.run_in_time("run my.toml --nemesis none --time-limit 0.3 --settle 3", code);
+    }
 }
 
 #[apply(trial!)]

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::targets::ops;
 use super::{assert_says, describe};
 use crate::command::Temblor;
 use crate::runner::Need;
@@ -19,27 +20,51 @@ fn with_late_claim(script: &str) -> Temblor {
     temblor
 }
 
+fn isolation_of_n3() -> Value {
+    let cut = json!([["n3", "n1"], ["n1", "n3"], ["n3", "n2"], ["n2", "n3"]]);
+    json!({ "id": 2, "when": { "at_us": 0 }, "fault": { "partition": { "shape": "isolate-one", "mode": "drop", "cut": cut } } })
+}
+
+/// The node that a pause of the leader hits after 2 s, beside these faults.
+fn paused_leader(script: &str, others: &[Value]) -> Value {
+    let temblor = with_late_claim(script);
+    let pause = json!({ "id": 1, "when": { "at_us": 2_000_000 }, "for_us": 100_000, "fault": { "pause": { "node": "leader" } } });
+    let faults = [others, &[pause]].concat();
+    temblor.write_plan("my.toml --time-limit 3", &json!({ "faults": faults }));
+    temblor.run("run my.toml --plan plan.json");
+    ops(&temblor).iter().find(|op| op["f"] == "pause").unwrap()["value"]["node"].clone()
+}
+
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn a_fault_for_the_leader_spares_a_node_that_has_stepped_down() {
-    let temblor = with_late_claim("echo following n1");
-    let pause = json!({ "id": 1, "when": { "at_us": 2_000_000 }, "for_us": 100_000, "fault": { "pause": { "node": "leader" } } });
-    temblor.write_plan("my.toml --time-limit 3", &json!({ "faults": [pause] }));
-    temblor.run_in_time("run my.toml --plan plan.json", 0);
+    assert_eq!(paused_leader("echo following n1", &[]), "n1");
+}
 
-    let history = temblor.read("results/latest/history.jsonl");
-    let mut ops = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    assert_eq!(ops.find(|op| op["f"] == "pause").unwrap()["value"]["node"], "n1");
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_fault_for_the_leader_spares_a_node_that_leads_only_itself() {
+    let script = "sleep 2.5; echo following n1";
+    assert_eq!(paused_leader(script, &[isolation_of_n3()]), "n1");
+    assert_eq!(paused_leader(script, &[]), "n3");
 }
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn a_node_that_was_left_out_returns_although_it_claimed_last() {
     let temblor = with_late_claim("true");
-    let cut = json!([["n3", "n1"], ["n1", "n3"], ["n3", "n2"], ["n2", "n3"]]);
-    let partition = json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "shape": "isolate-one", "mode": "drop", "cut": cut } } });
-    temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [partition], "faulty": ["n3"] }));
+    temblor.write_plan("my.toml --time-limit 2", &json!({ "faults": [isolation_of_n3()], "faulty": ["n3"] }));
     assert_says(&temblor.run_in_time("run my.toml --plan plan.json", 1), "VIOLATION of one-leader-in-the-end");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn the_summary_names_a_node_that_could_not_return() {
+    let temblor = with_late_claim("true");
+    temblor.write("node.sh", "echo leading; [ $1 = 3 ] || echo following n3; exec sleep 99");
+    temblor.write_plan("my.toml --time-limit 1", &json!({ "faults": [isolation_of_n3()], "faulty": ["n3"] }));
+    let ended = temblor.run("run my.toml --plan plan.json");
+    assert!(ended.out_has("left out of the heal, and not checked in the end: n3"), "{}", ended.said());
 }
 
 #[apply(trial!)]

@@ -6,6 +6,7 @@ mod consumers;
 mod crashes;
 mod cuts;
 mod demands;
+mod drains;
 mod files;
 mod forms;
 mod leaders;
@@ -19,6 +20,7 @@ mod promises;
 mod replicated;
 mod rotations;
 mod sends;
+mod targets;
 mod templates;
 
 use serde_json::{Value, json};

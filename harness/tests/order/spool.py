@@ -18,11 +18,15 @@ with Path("lives").open("a") as lives:
 def publish():
     if life == 2 and story == "blocked-once":
         return
+    if story == "drops-and-stays":
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
     for count in range(1, 6) if story == "finishes" else itertools.count(1):
         message = f"{life}-{count}"
         print("sent", message)
         is_lost = {
             "drops": message == "1-3",
+            "drops-and-stays": message == "1-3",
+            "outbox": count <= 3,
             # The count is only reached after the heal.
             "drops-late": count == 45,
             "times-out": count % 6 == 0,
@@ -33,12 +37,23 @@ def publish():
             continue
         if not is_lost:
             with spool.open("a") as queue:
-                print(message, file=queue)
+                print(f"{life}-{count - 3}" if story == "outbox" else message, file=queue)
         print("gave up" if story == "times-out" and count % 3 == 0 else "confirmed", message)
         time.sleep(0.05)
 
 
+def take_newest_first():
+    handled = set()
+    while True:
+        for message in [message for message in spool.read_text().split("\n")[:-1] if message not in handled][-1:]:
+            handled.add(message)
+            print("got", message)
+        time.sleep(0.08)
+
+
 def subscribe():
+    if story == "newest-first":
+        take_newest_first()
     acknowledged = Path("acknowledged")
     acknowledged.touch()
     began = time.time()
@@ -76,7 +91,7 @@ def subscribe():
                 acknowledged.write_text("." * spool.read_text().count("\n"))
             if life == 1 and story in ("timer-behind", "timer-prefetches"):
                 time.sleep(0.18)
-            time.sleep({"batches": 0, "crawls": 0.2}.get(story, 0.02))
+            time.sleep({"batches": 0, "crawls": 0.2, "lags": 0.12}.get(story, 0.02))
         # These two wait for the kill. One that polls may be running just then, which would excuse a loss.
         if life == 1 and story in ("batches", "waits") and acknowledged.stat().st_size > 3:
             return

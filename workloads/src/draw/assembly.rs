@@ -155,6 +155,10 @@ impl PlanBuilder<'_> {
         self.plan.surroundings.repeats_elements = setting.repeats_elements && setting.main_request == Ask::Add;
         // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();
+        // Requests show when a server works. Of other programs, only the logs do.
+        let mut checked_roles = setting.roles.iter().filter(|role| role.is_checked);
+        self.plan.surroundings.warms_up =
+            setting.is_real() && checked_roles.any(|role| !role.serves || self.has_no_requests());
         self.add_torn_writes();
         self.draw_disk();
 

@@ -66,6 +66,9 @@ pub struct Surroundings {
     /// settle.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub short_drain: bool,
+    /// Whether the main phase waits until logs show that the system works, for as long as a node may take to get ready.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub warms_up: bool,
 }
 
 /// How an adapter is asked to close its store.

@@ -35,6 +35,8 @@ pub struct RoleSetting {
     pub is_of_suite: bool,
     /// Whether a promise is about what the role's nodes report.
     pub is_checked: bool,
+    /// Whether the role's nodes are a consumer group.
+    pub is_worker: bool,
     /// The names of the roles that this role's nodes probably call, including its own if they are peers.
     pub calls: Vec<String>,
 }

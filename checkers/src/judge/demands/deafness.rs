@@ -100,9 +100,9 @@ fn add_silent_channel(
     let overdue = Vec::from_iter(fresh.iter().copied().filter(|message| is_overdue(message)));
     let latest_ns = received.latest_ns.get(&channel.0).copied();
 
-    // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
+    // A subscriber that has reconnected by itself may miss the only message of a group between two sessions.
     let is_demand_running = traffic.monitor.demand.is_some_and(|demand| demand.ended.is_none());
-    let may_have_reconnected = ["session", "subscribed"].iter().any(|key| ledger.logs.declares_at(key, node))
+    let may_have_reconnected = ledger.consumers.has_session_during(node, &(period.settled_ns..period.times.end))
         && overdue.len() == 1
         && latest_ns >= Some(period.settled_ns)
         && !is_demand_running;

@@ -29,7 +29,7 @@ pub(super) fn describe_untested(traffic: &Traffic<'_>) -> Option<String> {
     if untested.is_empty() {
         return None;
     }
-    let advice = "to test that they are stored, enqueue them in bursts";
+    let advice = "to test that they are stored, pause the workers before a crash";
     Some(format!("too few jobs were seen waiting when {} restarted ({advice})", listed(untested)))
 }
 

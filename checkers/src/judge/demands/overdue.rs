@@ -3,6 +3,7 @@
 //! Such a message may still arrive later, for example when a restart unblocks a node. The ordinary checkers, which only
 //! look at the end of the run, would then miss that the system had been stuck.
 
+use super::progress::{Delay, Progress};
 use super::{Period, PeriodFindings, SentMessage, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::ledger::logs::events::EventKind;
@@ -17,6 +18,7 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
     let receivers = Vec::from_iter(end.processes.iter().copied().filter(|node| end.ledger.is_receiver(*node)));
     let idle = Vec::from_iter(receivers.iter().copied().filter(|node| is_idle(traffic, *node, period)));
     let postponed = traffic.postponed(period);
+    let progress = Progress::of(traffic, &receivers, period);
 
     for message in traffic.sent.iter().filter(|message| message.time_ns < period.times.end) {
         for (nodes, since_ns) in obliged_nodes(traffic, message, property, &receivers, period) {
@@ -29,8 +31,15 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
             let has_started = nodes.iter().any(|node| traffic.has_started(*node, period));
             let is_overdue = has_started && traffic.is_overdue(since_ns, period);
             let has_had_settle = since_ns.saturating_add(traffic.monitor.settle_ns) <= period.times.end;
-            if is_overdue && nodes.iter().any(|node| postponed.contains(*node, message.id)) {
+            let delay = nodes.iter().filter_map(|node| progress.delay(traffic, *node, message)).min();
+            let is_queued =
+                delay == Some(Delay::Backlog) || nodes.iter().any(|node| postponed.contains(*node, message.id));
+            if is_overdue && is_queued {
                 period_findings.add_backlog(|| names(traffic, &nodes), period);
+            } else if is_overdue && delay == Some(Delay::Unclear) {
+                let why = "it came after a later fault (if it may have waited for its turn, raise `model.settle`)";
+                let missing = proof(traffic, &nodes, message, period).sentence;
+                period_findings.unknown.get_or_insert_with(|| format!("{missing}, and {why}"));
             } else if is_overdue {
                 let absences = nodes.iter().map(|node| absence(traffic, *node, message));
                 let best_excuse = absences.min().expect("there are nodes");

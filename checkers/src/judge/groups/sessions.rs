@@ -400,8 +400,9 @@ impl MissingMessage {
         }
 
         // The message may still be in flight, or have gone to another member of the node's consumer group.
-        if self.later.is_none() || ledger.consumers.is_member(self.node) {
-            return ledger.absence(self.node, self.id);
+        let Some(later) = self.later else { return ledger.absence(self.node, self.id) };
+        if ledger.consumers.is_member(self.node) {
+            return ledger.absence_of_skipped(self.node, self.id, later.at);
         }
 
         // The node may have delivered the message earlier, in a line that a kill lost or the parser left out.

@@ -3,9 +3,10 @@
 //! The checkers of liveness call [`Ledger::absence`] at the end of a history, which reads `Ledger::logs`. They count
 //! each answer other than [`Absence::Proven`] in [`Absences`], which words the caveats for the verdict.
 
-use super::{BROADCAST, Logs, gaps};
+use super::{BROADCAST, Logs, POLLING_NS, gaps};
 use crate::ledger::Ledger;
 use crate::ledger::bits::ones;
+use crate::ledger::faults::Moment;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::logs::FLUSH_HINT;
 use crate::op::Node;
@@ -31,6 +32,8 @@ pub(crate) enum Absence {
     Undecided,
     /// The receiver was still working through older messages, so this one may have come later.
     Queued,
+    /// The message may have stayed in its sender, which the run stopped.
+    InStoppedSender,
     /// Nothing explains the missing delivery.
     Proven,
 }
@@ -43,6 +46,20 @@ impl Ledger {
     /// Classifies a message that a receiver has not reported. In a consumer group, the best excuse of a member counts.
     pub(crate) fn absence(&self, node: Node, id: Id) -> Absence {
         self.consumers.peers(node).map(|peer| self.absence_at(peer, id)).min().unwrap_or(Absence::Proven)
+    }
+
+    /// Like [`Self::absence`], if a member of a consumer group has delivered a later message of the sender at `later`.
+    /// Once this one could only come out of order, it makes no difference whether it is lost or on its way.
+    pub(crate) fn absence_of_skipped(&self, node: Node, id: Id, later: Moment) -> Absence {
+        let was_host_busy = self.service.late.iter().any(|(_, until_ns)| later.time < *until_ns);
+        let is_too_late = self.consumers.peers(node).filter(|peer| *peer != node).all(|peer| {
+            let unseen_from_ns = self.earliest_event_ns(peer, self.logs.end_ns);
+            !self.is_buffered(peer) && !was_host_busy && later.time.saturating_add(POLLING_NS) < unseen_from_ns
+        });
+        if self.logs.monitor.is_none() || !is_too_late {
+            return self.absence(node, id);
+        }
+        self.consumers.peers(node).map(|peer| self.absence_in_log(peer, id, true)).min().unwrap_or(Absence::Proven)
     }
 
     /// Returns the most harmless explanation that applies at a single node.
@@ -60,6 +77,16 @@ impl Ledger {
             };
         }
 
+        match self.absence_in_log(node, id, logs.is_due(id)) {
+            Absence::Proven if logs.queued.contains(node, id) => Absence::Queued,
+            Absence::Proven if logs.queued.may_be_in_sender(id) => Absence::InStoppedSender,
+            absence => absence,
+        }
+    }
+
+    /// Returns the most harmless way in which a node's log may lack the line of a delivery.
+    fn absence_in_log(&self, node: Node, id: Id, is_due: bool) -> Absence {
+        let logs = &self.logs;
         let excuse = logs.lost.excuse(node, id);
         let is_unflushed = logs.get(node).is_some_and(|log| log.is_unflushed);
         if excuse.is_some_and(|excuse| excuse.is_declared) {
@@ -70,12 +97,10 @@ impl Ledger {
             Absence::InGap
         } else if is_unflushed && self.is_buffered(node) {
             Absence::Buffered
-        } else if is_unflushed || !logs.is_due(id) {
+        } else if is_unflushed || !is_due {
             Absence::Undecided
         } else if excuse.is_some() {
             Absence::CutOff
-        } else if logs.queued.contains(node, id) {
-            Absence::Queued
         } else {
             Absence::Proven
         }
@@ -149,6 +174,13 @@ impl Absences {
             let advice = "send more slowly, or raise `model.settle`";
             return Some(format!(
                 "the receivers were still working through a backlog, and lack {queued} of its messages; {advice}"
+            ));
+        }
+        let in_senders = self.count(Absence::InStoppedSender);
+        if in_senders > 0 {
+            let advice = "if a sender passes its messages on by itself, set `server = true` in its role";
+            return Some(format!(
+                "the logs lack deliveries ({in_senders}) of the last messages before the senders were stopped ({advice})"
             ));
         }
         gaps::may_hide(self.count(Absence::InGap), "deliveries")

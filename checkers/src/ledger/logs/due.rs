@@ -36,8 +36,7 @@ impl Ledger {
         // If the run monitored its logs, the messages from after the heal are due too, up to this time.
         let due_by_ns = self.logs.monitor.as_ref().map(|monitor| {
             let demand = monitor.demand;
-            let ended = demand.and_then(|demand| demand.ended).unwrap_or(last);
-            let by_age_ns = ended.time.saturating_sub(monitor.settle_ns);
+            let by_age_ns = monitor.end_of_load(last).time.saturating_sub(monitor.settle_ns);
             // While the demand lasts, show what would be missing if it had had its whole time.
             let running_demand = demand.filter(|demand| demand.ended.is_none());
             by_age_ns.max(running_demand.map_or(0, |demand| self.awaited_until_ns(monitor, demand, &owed_from)))
@@ -63,14 +62,25 @@ impl Ledger {
                 }
             }
         }
+
+        // Once the senders are stopped, the run waits for all that the system has acknowledged.
+        if self.logs.monitor.as_ref().is_some_and(|monitor| monitor.stopped_senders.is_some()) {
+            for (id, _) in self.messages.iter().filter(|(id, _)| self.logs.sends.acknowledgement(*id).is_some()) {
+                due.insert(id.at());
+            }
+        }
         Some(due)
     }
 
     /// The messages that were waiting for their turn when the demand ended, in a history that ends at `last`.
     pub(crate) fn queued_messages(&self, last: Moment) -> Queued {
-        match self.logs.monitor.as_ref().and_then(|monitor| monitor.demand) {
-            Some(demand) => Queued::at(demand.ended.unwrap_or(last).time, self, &self.owed_from()),
-            None => Queued::default(),
+        let Some(monitor @ LogMonitor { demand: Some(demand), .. }) = &self.logs.monitor else {
+            return Queued::default();
+        };
+        let end_ns = demand.ended.unwrap_or(last).time;
+        match &monitor.stopped_senders {
+            Some(stopped) => Queued::after_drain(end_ns, stopped, monitor, self),
+            None => Queued::at(end_ns, self, &self.owed_from()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Records what a run has observed about its programs' logs, and when it gave the system time without faults.
 //!
 //! A system promises to work once it has had `settle` without faults. The run checks that in each long fault-free
-//! period, and in the demand, which begins `settle` after the heal.
+//! period, and in the demand, which begins `settle` after the heal. If deliveries are still missing then, the run may
+//! stop the senders, and go on with the demand until the receivers are idle.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ pub(crate) struct LogMonitor {
     pub heal_ns: u64,
     /// The latest demand since then.
     pub demand: Option<Demand>,
+    pub stopped_senders: Option<StoppedSenders>,
 }
 
 /// How the programs of a node write their lines.
@@ -49,14 +51,26 @@ pub(crate) struct Demand {
     pub ended: Option<Moment>,
 }
 
+/// The clients that got SIGTERM during the demand, after which nobody sends any more.
+#[derive(Clone)]
+pub(crate) struct StoppedSenders {
+    pub at: Moment,
+    pub nodes: Vec<Node>,
+}
+
 impl LogMonitor {
     pub(crate) fn new(settle_us: u64) -> Self {
         Self { settle_ns: settle_us.saturating_mul(1_000), ..Self::default() }
     }
 
     /// Records an op of the nemesis if it is about a demand or a fault-free period. Returns whether it is.
-    pub(crate) fn record(&mut self, op: &Op, Other { f, value }: &Other) -> bool {
+    pub(crate) fn record(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) -> bool {
         match (f.as_str(), &mut self.demand) {
+            (DEMAND, Some(demand)) if let Some(stopped) = value["stopped"].as_array() => {
+                demand.ended = None;
+                let nodes = stopped.iter().filter_map(|name| names.find(name.as_str()?)).collect();
+                self.stopped_senders.get_or_insert(StoppedSenders { at: Moment::of(op), nodes });
+            }
             (DEMAND, _) if value["ended"] != true => {
                 self.demand = Some(Demand { began: Moment::of(op), ended: None });
             }
@@ -74,6 +88,12 @@ impl LogMonitor {
     pub(crate) fn heal(&mut self, at: Moment) {
         self.heal_ns = at.time;
         self.demand = None;
+    }
+
+    /// When the senders were stopped, or else when the demand ended, in a history that ends at `last`.
+    pub(crate) fn end_of_load(&self, last: Moment) -> Moment {
+        let stop = self.stopped_senders.as_ref().map(|stopped| stopped.at);
+        stop.or_else(|| self.demand?.ended).unwrap_or(last)
     }
 
     /// Takes the nodes' habits from the summary of the logs.

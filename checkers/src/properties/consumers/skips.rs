@@ -61,7 +61,7 @@ pub(super) fn check_messages(receiver: &Receiver, end: &HistoryEnd<'_>) -> Findi
             if !ledger.precedes(rank, position) {
                 continue;
             }
-            match ledger.absence(later.node, id) {
+            match ledger.absence_of_skipped(later.node, id, later.at) {
                 Absence::Proven => {
                     let begins_gap =
                         last_skipped_rank.replace(rank).is_none_or(|last_skipped_rank| last_skipped_rank + 1 < rank);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::events::EventKind;
-use crate::ledger::logs::monitor::LogMonitor;
+use crate::ledger::logs::monitor::{Demand, LogMonitor};
 use crate::op::Node;
 use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Finding, HistoryEnd, listed};
@@ -39,7 +39,8 @@ pub(super) fn check(end: &HistoryEnd<'_>) -> Finding {
         monitor.fault_free_periods.iter().map(|&(from_ns, to)| Calm { times: from_ns..to.time, last_line: Some(to) }),
     );
     if let Some(demand) = monitor.demand {
-        calms.push(Calm { times: monitor.heal_ns..demand.ended.unwrap_or(end.last).time, last_line: None });
+        calms.push(Calm { times: monitor.heal_ns..monitor.end_of_load(end.last).time, last_line: None });
+        finding = check_fresh_message(demand, end);
     }
     for calm in &calms {
         if let Some(outage) = refused_sends(calm, monitor, end) {
@@ -48,6 +49,22 @@ pub(super) fn check(end: &HistoryEnd<'_>) -> Finding {
         finding = finding.worst(check_work(calm, monitor, end));
     }
     finding
+}
+
+/// Recovery from faults is tested if a message arrives that was sent once the system had settled.
+fn check_fresh_message(demand: Demand, end: &HistoryEnd<'_>) -> Finding {
+    let ledger = end.ledger;
+    if !ledger.logs.has_deliveries || end.requests.asked > 0 || ledger.faults.all().next().is_none() {
+        return Finding::empty();
+    }
+
+    let owed_from = ledger.owed_from();
+    let mut delivered = end.correct_receivers().into_iter().flat_map(|node| ledger.logs.events.deliveries(node));
+    if delivered.any(|(_, id)| owed_from[id.at()].is_some_and(|sent| sent.time >= demand.began.time)) {
+        return Finding::of_safety(Tally::new(), 1);
+    }
+    Finding::empty()
+        .untested_if_held(Some("no fresh message arrived after the faults (a `probe` sends one)".to_owned()))
 }
 
 /// Finds twice `settle` at the end of a calm time in which all senders kept trying, and nothing was acknowledged or

@@ -27,6 +27,7 @@ mod shrink;
 mod test;
 
 use anyhow::Result;
+use temblor_workloads::plan::Plan;
 
 use crate::cli::args::run_path::chosen_run;
 use crate::cli::args::{ExplainArgs, ReplayArgs, ReportArgs, ShrinkArgs, Verb};
@@ -34,6 +35,7 @@ use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::terminal::{answer, answer_json, complain, note, show_panics};
 use crate::host::text::wrap;
+use crate::systems::System;
 use crate::testbed::machines;
 
 /// Runs a subcommand, and returns the exit code. It has already printed all errors. It must be called before there is
@@ -122,4 +124,20 @@ pub(super) fn print_notice(notice: &clap::Error) -> u8 {
         return Exit::Failed.code();
     }
     u8::try_from(notice.exit_code()).unwrap_or(Exit::Usage.code())
+}
+
+/// Says which roles count as servers, since faults are divided by that, and it is usually a guess.
+fn note_servers(system: &System, plan: &Plan) {
+    let mut roles = system.setting(plan.nodes.clone()).roles;
+    roles.retain(|role| !role.processes.is_empty());
+    if roles.len() < 2 {
+        return;
+    }
+
+    let names = |is_client: bool| {
+        let roles = roles.iter().filter(|role| role.is_client == is_client);
+        let names = Vec::from_iter(roles.map(|role| role.name.as_str()));
+        if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+    };
+    note(&wrap(&format!("servers: {}; clients: {} (see the key `server`)", names(false), names(true)), 2));
 }

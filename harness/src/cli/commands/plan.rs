@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{answer, note};
+use super::{answer, note, note_servers};
 use crate::cli::args::PlanArgs;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::WishArgs;
@@ -29,6 +29,8 @@ pub(super) fn plan(args: &PlanArgs) -> Result<Exit> {
         note(&format!("seed {seed}"));
         seed
     });
-    answer(&generator::drawn(&system, &wishes, args.executor, seed)?.to_json())?;
+    let plan = generator::drawn(&system, &wishes, args.executor, seed)?;
+    note_servers(&system, &plan);
+    answer(&plan.to_json())?;
     Ok(Exit::Clean)
 }

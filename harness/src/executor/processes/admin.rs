@@ -20,7 +20,7 @@ use crate::store::logs::last_lines;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Execution, Test, When, junit};
 use crate::systems::daemons::{AdminCommand, Extent, Membership};
-use crate::testbed::machines::control::{CommandId, DaemonOrder, Request, Response};
+use crate::testbed::machines::control::{CommandId, DaemonOrder, END_OF_RUN, Request, Response};
 
 /// How many lines of a script's output the history gets.
 const LINES: usize = 20;
@@ -199,6 +199,8 @@ impl ProcessExecutor<'_> {
                 }
                 (CommandId::Fault(fault), effect.map_or_else(Outcome::Refused, Outcome::Done))
             }
+            Response::Terminated { fault: END_OF_RUN, is_complete: true, .. } => return,
+            Response::Terminated { fault: END_OF_RUN, .. } => return self.kill_sender(node),
             Response::Terminated { fault, statuses, is_complete } => {
                 (CommandId::Fault(fault), Outcome::Terminated { statuses, is_complete })
             }

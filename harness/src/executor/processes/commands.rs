@@ -99,6 +99,7 @@ impl<'a> ProcessExecutor<'a> {
             Command::Reread(node) => self.reread(node),
             Command::Probe(nodes) => self.send_probes(&nodes),
             Command::JudgePreview => self.report_owed(),
+            Command::StopSenders(nodes) => self.stop_senders(&nodes),
             Command::ShowProgress(text) => print_run_event(&text),
 
             Command::WatchFrames(anchors) => self.watch_frames(&anchors),

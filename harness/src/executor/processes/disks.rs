@@ -24,7 +24,7 @@ use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed
 
 /// The disks of all nodes; none if the plan has none.
 pub(super) struct Disks {
-    all: Vec<ServedDisk>,
+    all: Vec<Arc<ServedDisk>>,
     /// The faults that wait for a call in order to crash a node there: the node, by fault id.
     waiting_faults: BTreeMap<u32, usize>,
 }
@@ -49,7 +49,7 @@ impl Disks {
                 revalidates,
             };
             let has_notice = Arc::clone(&has_notice);
-            all.push(ServedDisk::new(settings, move || has_notice.notify_one())?);
+            all.push(Arc::new(ServedDisk::new(settings, move || has_notice.notify_one())?));
         }
 
         // Wake the event loop whenever a disk has a notice.
@@ -75,17 +75,22 @@ impl Disks {
             seed: 0,
             revalidates: false,
         };
-        Ok(Self { all: vec![ServedDisk::new(settings, || {})?], waiting_faults: BTreeMap::new() })
+        Ok(Self { all: vec![Arc::new(ServedDisk::new(settings, || {})?)], waiting_faults: BTreeMap::new() })
     }
 
     /// The disk of a node, if this run serves disks.
     pub(super) fn of(&self, node: usize) -> Option<&ServedDisk> {
-        self.all.get(node)
+        self.all.get(node).map(Arc::as_ref)
+    }
+
+    /// The same, for another thread.
+    pub(super) fn shared(&self, node: usize) -> Option<Arc<ServedDisk>> {
+        self.all.get(node).cloned()
     }
 
     /// Makes everything that the nodes have written durable.
     pub(crate) fn write_back(&self) {
-        self.all.iter().for_each(ServedDisk::write_back);
+        self.all.iter().for_each(|disk| disk.write_back());
     }
 
     /// Registers that a fault waits for a call of `node`, and returns the node's disk; `None` without served disks.

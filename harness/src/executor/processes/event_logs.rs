@@ -47,6 +47,8 @@ pub(super) struct LogCollector {
     skip_reasons: BTreeMap<PatternKey, String>,
     /// The logs, as `(node, log index)`, that have shown a start line since temblor started their program.
     logs_with_start: BTreeSet<(usize, usize)>,
+    /// The nodes that have subscribed or delivered.
+    receiving: BTreeSet<usize>,
     /// The highest index of a replicated log that each node has logged.
     highest_indexes: BTreeMap<usize, u64>,
     /// For each daemon: whether its lines have arrived one by one or in batches.
@@ -199,8 +201,14 @@ impl ProcessExecutor<'_> {
         self.log_collector.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
     }
 
-    /// Reports at once the events that can trigger a fault: a claim to lead or its end, or a snapshot that advances its node.
+    /// Reports at once the events that faults wait for: a node's first message, a claim to lead or its end, or a snapshot
+    /// that advances its node.
     fn report_trigger(&mut self, node: usize, line_match: &LineMatch, quote: u32) {
+        let is_receiving = matches!(line_match.key, PatternKey::Subscribed | PatternKey::Deliver);
+        if is_receiving && self.log_collector.receiving.insert(node) {
+            self.report(Input::Receiving(node));
+        }
+
         let mut advances_node = false;
         if let Some(index) = line_match.index {
             let highest = self.log_collector.highest_indexes.entry(node).or_default();
@@ -324,7 +332,7 @@ impl ProcessExecutor<'_> {
 
         self.read_logs(node, Extent::Lines);
         self.read_other_logs(node);
-        for (writer, log) in &mut self.node_handles[node].logs {
+        for (writer, log) in &self.node_handles[node].logs {
             if *writer == Some(daemon) {
                 // Move to the end of the file, which may be on the node's served disk.
                 log.skip(self.disks.of(node));

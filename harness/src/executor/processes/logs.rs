@@ -5,15 +5,19 @@
 //! [`LogEvent`]s, and an [`Extent`] limits how far it reads. Reading needs the node's served disk, if it has one,
 //! because the log may be on it.
 //!
-//! The event loop calls `read_all_logs` at each poll. Other code reads a node's logs just before it reports an event
-//! that they may explain. The readers are in each node's handle, and lines that match a pattern go to `log_collector`.
+//! The event loop calls `poll_logs` regularly, and `report_polled_logs` once another thread has read them. Other code
+//! reads a node's logs just before it reports an event that they may explain. The readers are in each node's handle, and
+//! lines that match a pattern go to `log_collector`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
+
 use super::ProcessExecutor;
+use super::shared_log::SharedLog;
 use crate::host::containment::Family;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
@@ -27,7 +31,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) type Log = (Option<usize>, LogReader);
 
 /// The present lengths of these logs, in bytes.
-pub(super) fn lengths(logs: &[Log]) -> BTreeMap<OsString, u64> {
+pub(super) fn lengths(logs: &[(Option<usize>, SharedLog)]) -> BTreeMap<OsString, u64> {
     logs.iter()
         .filter_map(|(_, log)| Some((log.path().file_name()?.to_owned(), log.path().metadata().ok()?.len())))
         .collect()
@@ -35,7 +39,7 @@ pub(super) fn lengths(logs: &[Log]) -> BTreeMap<OsString, u64> {
 
 impl ProcessExecutor<'_> {
     /// Opens the logs of a node at their present ends, so that lines from before a restart are not read again.
-    pub(super) fn open_logs(&self, node: usize) -> Vec<Log> {
+    pub(super) fn open_logs(&self, node: usize) -> Vec<(Option<usize>, SharedLog)> {
         let folder = self.setup.folder;
         let name = &self.setup.plan.nodes[node];
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
@@ -47,37 +51,74 @@ impl ProcessExecutor<'_> {
         for (_, log) in &mut logs {
             log.skip(self.disks.of(node));
         }
-        logs
+        logs.into_iter().map(|(daemon, log)| (daemon, SharedLog::new(log))).collect()
+    }
+
+    /// Reports what the network and the disks have seen, and lets another thread read the logs, unless one still is.
+    pub(super) fn poll_logs(&mut self, readers: &mut JoinSet<()>) {
+        self.read_network();
+        let mut logs = Vec::new();
+        for node in 0..self.node_handles.len() {
+            self.read_other_records(node, Extent::Piece);
+            logs.extend(self.node_handles[node].logs.iter().map(|(_, log)| (log.clone(), self.disks.shared(node))));
+        }
+        if readers.is_empty() {
+            readers
+                .spawn_blocking(move || logs.iter().for_each(|(log, disk)| log.read(Extent::Piece, disk.as_deref())));
+        }
+    }
+
+    /// Reports the lines that the other thread has read.
+    pub(super) fn report_polled_logs(&mut self) {
+        for node in 0..self.node_handles.len() {
+            for log_index in 0..self.node_handles[node].logs.len() {
+                self.report_log_events(node, log_index);
+            }
+        }
     }
 
     /// Reports everything that is polled: packets, remote calls, and the logs of all nodes.
     pub(super) fn read_all_logs(&mut self, extent: Extent) {
-        self.read_traffic();
-        self.read_connections();
-        self.read_remote_calls();
+        self.read_network();
         for node in 0..self.node_handles.len() {
             self.read_logs(node, extent);
         }
     }
 
-    /// Reports a node's new log lines and, until the run is over, its disk calls and Antithesis assertions.
+    fn read_network(&mut self) {
+        self.read_traffic();
+        self.read_connections();
+        self.read_remote_calls();
+    }
+
+    /// Reports a node's new log lines, and its other records.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
-        if !self.log_collector.is_run_over {
-            self.read_disk_calls(node);
-            self.read_sdk(node, extent);
-        }
+        self.read_other_records(node, extent);
         for log_index in 0..self.node_handles[node].logs.len() {
             self.read_log(node, log_index, extent);
         }
     }
 
+    /// Reports a node's disk calls and Antithesis assertions, until the run is over.
+    fn read_other_records(&mut self, node: usize, extent: Extent) {
+        if !self.log_collector.is_run_over {
+            self.read_disk_calls(node);
+            self.read_sdk(node, extent);
+        }
+    }
+
     /// Reports the new lines of one of a node's logs.
     pub(super) fn read_log(&mut self, node: usize, log_index: usize, extent: Extent) {
-        let (daemon, log) = &mut self.node_handles[node].logs[log_index];
+        self.node_handles[node].logs[log_index].1.read(extent, self.disks.of(node));
+        self.report_log_events(node, log_index);
+    }
+
+    fn report_log_events(&mut self, node: usize, log_index: usize) {
+        let (daemon, log) = &self.node_handles[node].logs[log_index];
         let daemon = *daemon;
-        for log_event in log.read_events(extent, self.disks.of(node)) {
+        for log_event in log.take_events() {
             // These statistics explain to the user why a pattern never matched.
-            if let (LogEvent::Line(line), Some(daemon)) = (&log_event, daemon) {
+            if let (LogEvent::Line { line, .. }, Some(daemon)) = (&log_event, daemon) {
                 self.match_stats_of(daemon).take_line(Some(node), line);
             }
 
@@ -97,7 +138,9 @@ impl ProcessExecutor<'_> {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.report(Input::Output { node, output: NodeOutput::Indication(indication) });
                 }
-                LogEvent::Line(line) => self.report_unless_short_timeouts(Input::LogLine { node, line }),
+                LogEvent::Line { line, template } => {
+                    self.report_unless_short_timeouts(Input::LogLine { node, line, template })
+                }
                 // A forbidden line, or one that looks like a crash, is ignored during a kill, because a process may
                 // have seen another one die first.
                 LogEvent::ForbiddenMatch(_) | LogEvent::Error(_) if self.node_handles[node].is_dying => {}

@@ -39,6 +39,7 @@ mod replay_check;
 mod restarts;
 mod sandbox;
 mod sdk;
+mod shared_log;
 mod shim;
 mod shortcut;
 mod signals;
@@ -61,6 +62,7 @@ use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::Setting;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::create;
@@ -74,8 +76,8 @@ use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
 use crate::store::record::facts::RunFacts;
+use crate::systems::daemons::Layout;
 use crate::systems::daemons::test_commands::Test;
-use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
 use clocks::Clocks;
 use continuation::ContinuationState;
@@ -354,6 +356,7 @@ impl ProcessExecutor<'_> {
         let mut handled_interrupts = 0;
         let mut log_timer = tokio::time::interval(logs::POLL_INTERVAL);
         log_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut log_readers = JoinSet::new();
         let resumes_earlier_run = self.continuation.power_failures.is_some();
         if !resumes_earlier_run {
             self.reuse_suite_control();
@@ -384,7 +387,11 @@ impl ProcessExecutor<'_> {
                     }
                 }
                 event = self.events.recv() => self.handle_all(event),
-                _ = log_timer.tick(), if self.setup.launch.real.is_some() => self.read_all_logs(Extent::Piece),
+                _ = log_timer.tick(), if self.setup.launch.real.is_some() => self.poll_logs(&mut log_readers),
+                Some(read) = log_readers.join_next() => {
+                    read.expect("no reader has panicked");
+                    self.report_polled_logs();
+                }
                 () = tokio::time::sleep_until(self.clock.at_ns(next_ns.min(self.services.next_ns()))) => {}
             }
         }

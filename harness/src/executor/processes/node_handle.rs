@@ -8,7 +8,7 @@ use temblor_checkers::status::ProcessStatus;
 use tokio::task::JoinSet;
 
 use super::child::NodeProcess;
-use super::logs::Log;
+use super::shared_log::SharedLog;
 use super::shim::Shim;
 use crate::run::inputs::Input;
 use crate::testbed::machines::control::{Request, Response};
@@ -24,9 +24,9 @@ pub(super) struct NodeHandle {
     pub begun_ns: u64,
     /// Whether this process got SIGKILL, which excuses an incomplete last line of output.
     pub is_killed: bool,
-    /// Whether a fault has killed the node or cut its power. Errors that it logs from then on are ignored.
+    /// Whether the node was killed, lost its power, or was stopped for good. Errors that it logs from then on are ignored.
     pub is_dying: bool,
-    /// Whether a fault has sent its daemons SIGTERM.
+    /// Whether its daemons got SIGTERM before the end of the run.
     pub is_terminating: bool,
     /// How many of the node's threads were busy when a fault's signal came.
     pub busy_threads: Option<u64>,
@@ -41,8 +41,8 @@ pub(super) struct NodeHandle {
     pub node_log_offsets: BTreeMap<OsString, u64>,
     /// How often the node's machine has lost power.
     pub power_failures: u64,
-    /// The logs of a real system.
-    pub logs: Vec<Log>,
+    /// The logs of a real system, each with its daemon's position in the description; `None` for the adapter.
+    pub logs: Vec<(Option<usize>, SharedLog)>,
     /// Whether this incarnation has answered `init`.
     pub is_initialized: bool,
     /// Whether the node has offered to read the system's replicated log again on request.

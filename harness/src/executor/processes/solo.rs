@@ -288,7 +288,7 @@ impl RecoveryMonitor {
         // Add the new complete log lines to the steps.
         for log_event in self.logs.iter_mut().flat_map(|(_, log)| log.read_events(Extent::Lines, Some(disk))) {
             match log_event {
-                LogEvent::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
+                LogEvent::Line { line, template } if !is_stack_frame(&line) => steps.push(template),
                 // A text that the system's description forbids in logs is a failure, unless it is about a connection:
                 // the peers are down.
                 LogEvent::ForbiddenMatch(hit) if hit.is_forbidden && hit.excuse.is_none() => {

@@ -263,6 +263,7 @@ impl<'a, C: Cluster> World<'a, C> {
             | Command::Reread(_)
             | Command::Probe(_)
             | Command::JudgePreview
+            | Command::StopSenders(_)
             | Command::Reply { .. }
             | Command::ShowProgress(_) => {}
 

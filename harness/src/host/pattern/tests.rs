@@ -1,6 +1,6 @@
 //! Tests of templates, their folding, and stack traces.
 
-use super::{Wildcard, contains, folded, is_stack_frame, template};
+use super::{Templates, Wildcard, contains, folded, is_stack_frame, template};
 
 #[test]
 fn a_template_has_no_numbers_ids_or_times_and_matches_its_line() {
@@ -104,4 +104,15 @@ snapshot.saved
 zxid 0x100";
     frames.lines().for_each(|line| assert!(is_stack_frame(line), "{line}"));
     messages.lines().for_each(|line| assert!(!is_stack_frame(line), "{line}"));
+}
+
+#[test]
+fn a_remembered_template_is_that_of_the_line() {
+    let mut templates = Templates::default();
+    for number in 0..3_000_u32 {
+        let word = String::from_iter(number.to_string().bytes().map(|digit| char::from(digit + b'g' - b'0')));
+        for line in [format!("term {number} at 10.0.0.{}", number % 256), format!("{number:x} is {word}")] {
+            assert_eq!(templates.of(&line), template(&line));
+        }
+    }
 }

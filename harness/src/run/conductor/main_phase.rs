@@ -6,13 +6,13 @@
 use serde_json::json;
 use temblor_checkers::copies::Occasion;
 use temblor_checkers::logs::FAULT_FREE;
-use temblor_workloads::plan::SceneCheck;
+use temblor_workloads::plan::{Fault, SceneCheck};
 
 use super::Conductor;
 use crate::run::commands::Command;
 use crate::run::nemesis::{Nemesis, fault_ids};
 use crate::run::nodes::state::Stage;
-use crate::run::phases::extension::{covering_duration_us, is_between_faults};
+use crate::run::phases::extension::{covering_duration_us, is_between_faults, move_to_traffic};
 use crate::run::phases::final_writes::FinalWrites;
 use crate::run::phases::replicas::scenes::CheckState;
 use crate::run::phases::scenes::{PendingCheck, SceneWait, WaitStep};
@@ -269,7 +269,8 @@ impl Conductor<'_> {
             self.extension.restart_cover_pause(&self.run);
         } else if self.extension.take_cover_turn(&self.run) {
             self.readiness.reset(&mut self.out);
-            self.repeat_fault(at, covering_duration_us(self.run.task.plan, at));
+            let fault = self.repetition_of(at, covering_duration_us(self.run.task.plan, at));
+            self.inject(&fault);
         }
         self.run.phases.current = Phase::Main(self.run.now_ns + WRITE_NS);
         true
@@ -305,7 +306,9 @@ impl Conductor<'_> {
             && let Some((name, at)) = ineffective
         {
             let for_us = self.extension.count_repetition(&name, overtime_us);
-            self.repeat_fault(at, for_us);
+            let mut fault = self.repetition_of(at, for_us);
+            move_to_traffic(&mut fault, &name, &self.run, &self.nodes, &self.connections);
+            self.inject(&fault);
         }
 
         self.with_requests(Requests::probe_unoccupied_nodes);
@@ -313,14 +316,13 @@ impl Conductor<'_> {
         true
     }
 
-    /// Injects the fault at this position of the plan once more.
-    fn repeat_fault(&mut self, at: usize, for_us: u64) {
+    /// Records a repetition of the fault at this position of the plan, and returns it.
+    fn repetition_of(&mut self, at: usize, for_us: u64) -> Fault {
         // Take the nth id that the plan does not use. The 0th is reserved for the partition that cuts off the nodes
         // that stay faulty after the heal.
         let id = fault_ids::unused(self.run.task.plan, 1 + self.run.phases.repeated.len());
         self.run.phases.repeated.insert(id, at);
-        let fault = self.run.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
-        self.inject(&fault);
+        self.run.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that")
     }
 
     /// Tracks the current fault-free period, and records it once it has ended, if it was longer than the time to

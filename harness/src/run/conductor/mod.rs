@@ -12,6 +12,7 @@
 mod closing;
 mod comparisons;
 mod continuation;
+mod demand;
 mod drain;
 mod faults;
 mod lending;
@@ -51,6 +52,7 @@ use super::phases::readiness::Readiness;
 use super::phases::replicas::Replicas;
 use super::phases::scenes::Scenes;
 use super::phases::setup::Startup;
+use super::phases::warm_up::WarmUp;
 use super::recorder::Recorder;
 use super::requests::{self, Requests};
 use super::schedule::Schedule;
@@ -97,6 +99,8 @@ pub struct Conductor<'a> {
 
     startup: Startup,
     readiness: Readiness,
+    /// What the logs have shown before the faults.
+    warm_up: WarmUp,
     lag_samples: LagSamples,
     scenes: Scenes,
     extension: Extension,
@@ -158,6 +162,7 @@ impl<'a> Conductor<'a> {
             command_timers: CommandTimers::default(),
             startup: Startup::default(),
             readiness: Readiness::default(),
+            warm_up: WarmUp::default(),
             lag_samples: LagSamples::default(),
             scenes: Scenes::default(),
             extension: Extension::default(),

@@ -8,7 +8,6 @@ use temblor_checkers::{applied, messaging};
 use temblor_workloads::plan::{Call, LEADER, OPERATIONS_DONE, READY, STARTS, WRITE};
 
 use super::Conductor;
-use crate::host::pattern::template;
 use crate::run::nemesis::NodeExit;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::nodes::outputs::{await_broadcast, with_group};
@@ -203,11 +202,9 @@ impl Conductor<'_> {
     }
 
     /// Handles a line of a node's logs: triggers the plan's entries that wait for it, and records its template.
-    pub(super) fn handle_log_line(&mut self, node: usize, line: &str) {
-        let template = template(line);
-        self.triggers.fire_for_line(node, line, &template, &self.run, &mut self.schedule);
-
-        self.coverage.record_line(node, line, &template, &self.run, &self.nodes);
+    pub(super) fn handle_log_line(&mut self, node: usize, line: &str, template: &str) {
+        self.triggers.fire_for_line(node, line, template, &self.run, &mut self.schedule);
+        self.coverage.record_line(node, line, template, &self.run, &self.nodes);
     }
 
     /// Handles `times` disk calls on a file: passes them to the tests, triggers and faults, and records their pattern.

@@ -25,6 +25,7 @@ impl Conductor<'_> {
             Phase::FinalWrites(poll_ns, _)
             | Phase::Comparing(poll_ns, _)
             | Phase::Preparing { poll_ns, .. }
+            | Phase::WarmingUp { poll_ns, .. }
             | Phase::FinalTests { poll_ns, .. } => {
                 return *poll_ns;
             }
@@ -74,6 +75,7 @@ impl Conductor<'_> {
         match std::mem::replace(&mut self.run.phases.current, Phase::Over) {
             Phase::Starting(_) => self.end_start(),
             Phase::Preparing { since_ns, .. } => self.poll_preparation(since_ns),
+            Phase::WarmingUp { until_ns, .. } => self.poll_warm_up(until_ns),
             Phase::FinalTests { since_ns, drain_result, .. } => self.poll_final_tests(drain_result, since_ns),
             Phase::Comparing(_, drain_result) => self.poll_replicas(drain_result),
             // The plan has ended, and the comparison of the replicas before the heal is still under way.
@@ -203,6 +205,7 @@ impl Conductor<'_> {
             Phase::Starting(_)
             | Phase::LagAfterStart
             | Phase::Preparing { .. }
+            | Phase::WarmingUp { .. }
             | Phase::Comparing(_, None)
             | Phase::LagAfterComparison(None)
                 if self.run.task.is_real =>

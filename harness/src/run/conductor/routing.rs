@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::Conductor;
+use crate::host::pattern::template;
 use crate::run::commands::Command;
 use crate::run::inputs::{Applied, Input, TimedInput};
 use crate::run::nodes::state::Stage;
@@ -87,7 +88,7 @@ impl Conductor<'_> {
             Input::Connections(report) => self.connections.add(report),
             Input::Call(notice) => self.handle_call_notice(notice),
             Input::DiskCalls { node, call, path, times } => self.handle_disk_calls(node, call, &path, times),
-            Input::LogLine { node, line } => self.handle_log_line(node, &line),
+            Input::LogLine { node, line, template } => self.handle_log_line(node, &line, &template),
 
             // The user's tests and scripts.
             Input::TestFiles { execution, junit, has_torn_assertion } => {
@@ -100,7 +101,7 @@ impl Conductor<'_> {
             Input::SdkLine { node, process, line } => {
                 // A goal that is met counts like a log line, which a search sees as a behaviour.
                 if let Some(goal) = self.user_tests.handle_sdk_line(node, &process, &line, &self.run, &mut self.out) {
-                    self.handle_log_line(node, &goal);
+                    self.handle_log_line(node, &goal, &template(&goal));
                 }
             }
             Input::Request { connection, line } => self.handle_script_line(connection, &line),
@@ -131,6 +132,7 @@ impl Conductor<'_> {
             Input::LoggedError { node, error } => self.nodes.handle_logged_error(node, error, &self.run),
             Input::LastError { node, error } => self.nodes.set_last_error(node, error),
             Input::SteppedDown(node) => self.nodes.record_step_down(node),
+            Input::Receiving(node) => _ = self.warm_up.receiving.insert(node),
             Input::FilesIntact(node) => self.nodes.record_files_intact(node, &self.run, &mut self.out),
 
             Input::Unread { node, requests } => self.nodes[node].unread_requests = requests,

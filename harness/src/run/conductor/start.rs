@@ -223,7 +223,7 @@ impl Conductor<'_> {
     /// Begins the tests that come before the faults.
     pub(super) fn begin_tests(&mut self) {
         if self.run.layout.tests.is_empty() {
-            return self.begin_main_phase();
+            return self.poll_warm_up(self.run.now_ns + self.run.task.ready_ns());
         }
         self.user_tests.queue_first_tests(&self.run, &self.nodes, &self.suite);
         self.poll_preparation(self.run.now_ns);
@@ -239,9 +239,22 @@ impl Conductor<'_> {
         if self.user_tests.has_failed_before_faults() {
             self.end_unstarted_run();
         } else if !self.with_user_tests(UserTests::run_next_queued) {
-            self.begin_main_phase();
-            self.with_user_tests(UserTests::adopt_control);
+            self.poll_warm_up(self.run.now_ns + self.run.task.ready_ns());
         }
+    }
+
+    /// Begins the main phase once the logs show that the system works, or at the latest at `until_ns`.
+    pub(super) fn poll_warm_up(&mut self, until_ns: u64) {
+        if let Some(awaited) = self.warm_up.awaited(&self.run, &self.nodes) {
+            if self.run.now_ns < until_ns {
+                self.run.phases.current = Phase::WarmingUp { poll_ns: self.run.now_ns + POLL_NS, until_ns };
+                return;
+            }
+            let waited = seconds(self.run.task.ready_ns() / 1_000);
+            self.out.notes.push(format!("the faults began before {awaited}, after a wait of {waited} s"));
+        }
+        self.begin_main_phase();
+        self.with_user_tests(UserTests::adopt_control);
     }
 }
 

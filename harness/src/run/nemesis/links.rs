@@ -55,6 +55,9 @@ impl LinkFault {
         let effect = LinkEffect::of(&fault.fault);
         let aim = fault.on.clone().map(Box::new);
 
+        if effect == LinkEffect::Cuts {
+            cx.nodes.cut_links.insert(fault.id, links.clone());
+        }
         cx.outbox.push(match effect {
             LinkEffect::Resets => Command::ResetConnections { fault: fault.id, links: links.clone(), aim },
             _ => Command::DisturbLinks { fault: fault.id, kind: fault.fault.clone(), links: links.clone(), aim },
@@ -73,6 +76,7 @@ impl LinkFault {
     }
 
     pub(crate) fn restore_links(&self, cx: &mut Context<'_>) {
+        cx.nodes.cut_links.remove(&self.id);
         cx.outbox.push(Command::HealLinks { fault: self.id, links: self.links.clone() });
     }
 

@@ -19,6 +19,7 @@ use std::ops::{Deref, DerefMut};
 
 use self::offers::Offers;
 use self::state::ClusterNode;
+use crate::run::commands::Places;
 use crate::store::excused_exits::ObservedExit;
 use crate::store::logged_errors::LoggedErrors;
 use crate::systems::daemons::{Layout, MemberView};
@@ -34,6 +35,8 @@ pub(crate) struct Nodes {
     pub leaders: BTreeMap<usize, (u64, usize)>,
     /// By node: its latest claim, unless its log shows that it has stepped down since.
     standing_claims: BTreeMap<usize, leaders::Claim>,
+    /// By the id of a partition in force: the links that it cuts.
+    pub cut_links: BTreeMap<u32, Places>,
     /// The kinds of events that nodes announced they would report, and those they did report.
     pub(super) offers: Offers,
     /// For each role, the two nodes whose names have changed places. A plan can't know who will lead, so a scene may
@@ -54,6 +57,7 @@ impl Nodes {
             members: MemberView::default(),
             leaders: BTreeMap::new(),
             standing_claims: BTreeMap::new(),
+            cut_links: BTreeMap::new(),
             offers: Offers::default(),
             swapped: BTreeMap::new(),
             excused_exits: Vec::new(),

@@ -33,6 +33,7 @@ pub(in crate::run) fn awaited(run: &Run<'_>, nodes: &Nodes, nemesis: &Nemesis) -
         Phase::Starting(_) | Phase::LagAfterStart => "the setup",
         Phase::Preparing { .. } | Phase::FinalTests { .. } | Phase::LagAfterTests(..) => "a test",
         Phase::Comparing(..) | Phase::LagAfterComparison(_) => "the replicas to agree",
+        Phase::WarmingUp { .. } => "the logs to show that the system works",
         Phase::Main(_) => "the end of its plan",
         Phase::Waiting(_) => "the system, before its next scene",
         Phase::Healing { .. } | Phase::LagAfterHeal { .. } => "its faults to end",

@@ -13,6 +13,7 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Fault, Plan};
 
 use crate::host::text::counted;
+use crate::run::connections::Connections;
 use crate::run::nemesis::{Nemesis, fault_ids};
 use crate::run::nodes::Nodes;
 use crate::run::nodes::state::Stage;
@@ -157,6 +158,36 @@ impl Extension {
 fn is_repeatable(fault: &Fault) -> bool {
     // The id and the duration are dummies: only whether a repetition exists matters.
     fault.repeated(0, DURATION_MIN_US).is_some()
+}
+
+/// Moves a fault of links between nodes that never talk to the links of the first of these nodes that has any traffic.
+/// `requested` is the name under which the user asked for the fault.
+pub(in crate::run) fn move_to_traffic(
+    fault: &mut Fault,
+    requested: &str,
+    run: &Run<'_>,
+    nodes: &Nodes,
+    connections: &Connections,
+) {
+    let links = fault.fault.links().iter();
+    let links = Vec::from_iter(links.map(|(from, to)| (nodes.resolve_name(from, run), nodes.resolve_name(to, run))));
+    // The user may have named both ends, as in `partition:app/db`.
+    if requested.contains('/') || links.iter().any(|(from, to)| connections.partners_of(*from).contains(to)) {
+        return;
+    }
+
+    for node in links.into_iter().flat_map(|(from, to)| [from, to]) {
+        let mut used = Vec::new();
+        for partner in connections.partners_of(node).into_iter().filter(|partner| !run.is_spared(*partner)) {
+            let [own, other] = [node, partner].map(|end| run.name(nodes.swapped_with(end)).to_owned());
+            used.extend([(own.clone(), other.clone()), (other, own)]);
+        }
+        if let Some(links) = fault.fault.links_mut().filter(|_| !used.is_empty()) {
+            *links = used;
+            fault.on.iter_mut().for_each(|aim| aim.peer = None);
+            return;
+        }
+    }
 }
 
 /// How long the fault at this position of the plan lasts when it covers a long test, in us.

@@ -148,5 +148,5 @@ fn lacks_logged_leader(run: &Run<'_>, nodes: &Nodes) -> bool {
     if !judges(run.task.header, "eventual-leadership") || !run.guarantees.logs.contains_key("leader") {
         return false;
     }
-    nodes.lacks_reachable_leader(run)
+    nodes.lacks_reachable_leader()
 }

@@ -1,6 +1,6 @@
 //! The phases of a run, and the parts that do their work. Each phase ends on a condition, and has a time limit.
 //!
-//! 1. Start: the nodes get ready.
+//! 1. Start: the nodes get ready, and their logs show that the system works.
 //! 2. Main phase: the plan's operations and faults happen, scene by scene.
 //! 3. Heal: all faults end, and nodes are restarted.
 //! 4. Drain: the system gets time to meet its obligations. If its events come from logs, the demand follows.
@@ -36,6 +36,7 @@ pub(super) mod setup;
 pub(super) mod state;
 #[cfg(test)]
 mod tests;
+pub(super) mod warm_up;
 
 use self::demand::Demand;
 use self::drain::{Drain, DrainResult};
@@ -66,6 +67,13 @@ pub(super) enum Phase {
         poll_ns: u64,
         /// When the nodes were ready, in ns.
         since_ns: u64,
+    },
+    /// The logs have yet to show that the system works.
+    WarmingUp {
+        /// The time of the next check, in ns.
+        poll_ns: u64,
+        /// The deadline, in ns.
+        until_ns: u64,
     },
     /// The main phase. Holds the time at which it or its current scene ends, in ns.
     Main(u64),

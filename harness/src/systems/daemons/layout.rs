@@ -12,6 +12,7 @@ use super::antithesis::Antithesis;
 use super::roles::{NodeSubset, Role};
 use super::test_commands::{Test, TestLayout};
 use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
+use crate::config::flushed::Flushed;
 
 /// The cluster of one run, as the conductor sees it. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
@@ -72,6 +73,10 @@ pub(crate) struct RoleLayout {
     pub has_one_daemon: bool,
     /// Whether faults leave the nodes alone, because they only send background requests.
     pub is_spared: bool,
+    /// Whether the nodes are clients whose daemons all send messages, and log nothing else.
+    pub only_sends: bool,
+    /// Whether the description says that the nodes' lines may come at any later time.
+    pub logs_late: bool,
     /// Whether a command shows that the nodes are ready.
     pub has_ready: bool,
     /// Whether each node starts only when the one before it is ready.
@@ -207,6 +212,7 @@ impl Description {
         setting.is_client = !is_server_by_role[position];
         setting.is_of_suite = self.has_suite();
         setting.is_checked = self.reports_events(role);
+        setting.is_worker = self.consumer_groups.iter().any(|name| *name.get_ref() == role.name);
         setting.calls = self.roles_called_by(position, is_server_by_role);
         setting
     }
@@ -256,6 +262,11 @@ impl Description {
             has_one_daemon: self.processes_of(role).count() == 1,
             has_daemons: self.processes_of(role).next().is_some(),
             is_spared: role.is_spared,
+            only_sends: !self.servers()[position]
+                && role.adapter.is_none()
+                && self.processes_of(role).all(|(_, process)| process.only_sends()),
+            logs_late: self.settled
+                || self.processes_of(role).any(|(_, process)| process.flushed == Some(Flushed::Whenever)),
             has_ready: role.all_ready().any(|ready| ready.is_given()),
             in_turn: role.in_turn,
             after: (0..self.roles.len()).filter(|other| role.after.contains(&self.roles[*other].name)).collect(),

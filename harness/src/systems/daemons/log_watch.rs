@@ -21,6 +21,7 @@ use super::placeholders::Placeholders;
 use super::process::Process;
 use super::tail::{Continuity, Tail};
 use super::write_counter::WriteCounter;
+use crate::host::pattern::Templates;
 use crate::store::event_logs::flushes::{Batch, Piece};
 use crate::store::event_logs::reader::{LineReader, decoded};
 use crate::store::event_logs::texts::{LineMatch, PatternKey};
@@ -58,6 +59,7 @@ pub struct LogReader {
     lines_read: u64,
     /// Collects stack traces, which span several lines.
     stack_traces: TraceReader,
+    templates: Templates,
 }
 
 /// A claim to lead, with the term if known.
@@ -74,8 +76,8 @@ pub(crate) enum LogEvent {
     ForbiddenMatch(ForbiddenMatch),
     /// The stack trace of a programming error that is no crash.
     Error(LoggedError),
-    /// The beginning of any line that is not about a message.
-    Line(String),
+    /// The beginning of any line that is not about a message, and its template.
+    Line { line: String, template: String },
     /// The file was rotated or replaced, and lines may be missing here.
     Gap,
     /// Some lines are in UTF-16, so no pattern and no forbidden text can match them.
@@ -123,6 +125,7 @@ impl LogReader {
             misses_writes: false,
             lines_read: 0,
             stack_traces: TraceReader::default(),
+            templates: Templates::default(),
         }
     }
 
@@ -348,7 +351,8 @@ impl LogReader {
 
             // A fault may wait for any line, except those about single messages.
             if !is_message {
-                log_events.push(LogEvent::Line(shortened(raw_lines[index])));
+                let line = shortened(raw_lines[index]);
+                log_events.push(LogEvent::Line { template: self.templates.of(&line), line });
             }
         }
         self.lines_read += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;

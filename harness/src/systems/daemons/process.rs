@@ -175,6 +175,16 @@ impl Process {
         self.texts().iter().any(|(text_key, _)| *text_key == key)
     }
 
+    /// Whether the daemon logs sends, and neither deliveries nor elections.
+    pub(super) fn only_sends(&self) -> bool {
+        use PatternKey::{Abandoned, Acknowledged, Broadcast, Identity, Refused, Start};
+        self.has_pattern(Broadcast)
+            && self
+                .texts()
+                .iter()
+                .all(|(key, _)| [Broadcast, Acknowledged, Refused, Abandoned, Start, Identity].contains(key))
+    }
+
     /// Whether the daemon logs to a file on its node's disk.
     pub(crate) fn has_log_file(&self) -> bool {
         self.log_file.is_some()

@@ -78,7 +78,9 @@ impl<'a> Machines<'a> {
             Command::Call(id, order) => Vec::from_iter(self.intercept(id, &order).map(Input::Call)),
             Command::Reread(node) => vec![Input::Reread(node)],
             Command::JudgePreview => vec![Input::Owed(None)],
-            Command::Reply { .. } | Command::Probe(_) | Command::ShowProgress(_) => Vec::new(),
+            Command::Reply { .. } | Command::Probe(_) | Command::StopSenders(_) | Command::ShowProgress(_) => {
+                Vec::new()
+            }
             command => self.execute(command),
         }
     }

@@ -15,6 +15,7 @@
 //! The entry points are `draw_scenes` for real systems and `add_scenes` for the others. Both normally lead to
 //! `fill_scenes`. For each scene, `draw_scene_in_roles` picks a role and calls `draw_scene`, which then adds its parts.
 
+mod backlogs;
 mod connections;
 mod deferred;
 mod ending;
@@ -97,6 +98,8 @@ struct SceneTimes {
     end_us: u64,
     /// The time of the main fault, if a second role is to have a fault then too.
     second_role: Option<Range<u64>>,
+    /// When the workers of a queue are to be paused, if at all.
+    backlog: Option<Range<u64>>,
 }
 
 /// The simplest spec for a fault at this target: every other axis has its first value.
@@ -256,7 +259,8 @@ impl<'a> PlanBuilder<'a> {
 
     /// Draws a scene for the current role. If none is possible, some time passes without faults.
     fn draw_scene(&mut self, swarm: &Swarm, window: &SceneWindow<'_>) -> SceneTimes {
-        let skipped = SceneTimes { end_us: window.time.start + self.percent_of_patience(SCENE_MIN), second_role: None };
+        let end_us = window.time.start + self.percent_of_patience(SCENE_MIN);
+        let skipped = SceneTimes { end_us, second_role: None, backlog: None };
         let Some(spec) = self.choose_spec(swarm, window) else { return skipped };
 
         // Each scene has its own seed. So a later plan can repeat it exactly, and aim a fault at a behaviour that a
@@ -272,18 +276,20 @@ impl<'a> PlanBuilder<'a> {
             return skipped;
         };
         let mut scene = SceneContext { swarm, window, spec, participants, time: 0..0 };
-        let end_us = self.add_scene_parts(&mut scene);
+        let has_backlog = self.wants_backlog(&scene);
+        let end_us = self.add_scene_parts(&mut scene, if has_backlog { self.percent_of_patience(PRELUDE) } else { 0 });
+        let backlog = has_backlog.then(|| self.time_of_backlog(&scene));
         self.rng = plan_rng;
 
         let end_us = end_us.max(self.aim_at_behaviour(&scene, end_us)) + self.percent_of_patience(AFTER);
         if window.is_first_start {
             self.deferred.quiet_times.push(0..end_us);
         }
-        SceneTimes { end_us, second_role: spec.is(SceneChoice::TwoRoles).then_some(scene.time) }
+        SceneTimes { end_us, second_role: spec.is(SceneChoice::TwoRoles).then_some(scene.time), backlog }
     }
 
     /// Adds the faults and requests of a scene. Returns the end of its faults.
-    fn add_scene_parts(&mut self, scene: &mut SceneContext<'_>) -> u64 {
+    fn add_scene_parts(&mut self, scene: &mut SceneContext<'_>, prelude_min_us: u64) -> u64 {
         // A scene about a former leader begins by isolating the leader until it is replaced.
         let at_us =
             scene.window.time.start + if scene.window.is_first_start { 0 } else { self.percent_of_patience(BEFORE) };
@@ -291,7 +297,7 @@ impl<'a> PlanBuilder<'a> {
 
         // Schedule the main fault. Its prelude and its length are cut to fit the window, but it lasts at
         // least 4 us.
-        let prelude_us = self.draw_prelude_us(&scene.spec);
+        let prelude_us = self.draw_prelude_us(&scene.spec).max(prelude_min_us);
         let lasts_us = self.draw_main_fault_length_us(&scene.spec);
         let left_us = scene
             .window

@@ -57,6 +57,9 @@ impl<'a> PlanBuilder<'a> {
             (builder.role_name(), builder.draw_scene(swarm, window))
         });
 
+        if let Some(time) = &times.backlog {
+            self.pause_workers(time);
+        }
         if let Some(time) = times.second_role {
             // A plan's `Scene` entry looks up the leader of only one role, so the second role gets its own, 1 us later.
             let window = SceneWindow {

@@ -29,6 +29,7 @@ fn fully_featured(asks: Ask) -> Setting {
         min_members: Some(2),
         is_client: false,
         is_checked: false,
+        is_worker: false,
         calls: vec!["left".to_owned()],
     };
     setting.roles = vec![role("left", &setting.nodes[..3]), role("right", &setting.nodes[3..])];

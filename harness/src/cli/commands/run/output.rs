@@ -14,7 +14,7 @@ use crate::cli::args::RunArgs;
 use crate::cli::commands::campaign::Detail;
 use crate::cli::commands::explain::{in_words, show, style};
 use crate::cli::commands::next::next;
-use crate::cli::commands::{answer, answer_json, note, scene};
+use crate::cli::commands::{answer, answer_json, note, note_servers, scene};
 use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::html::run::REPORT;
@@ -45,6 +45,7 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
         plan.seed
     );
     note(&wrap(&text, 0));
+    note_servers(system, plan);
 }
 
 /// Says what a run does to the system, such as `its own tests` or `40 operations`.

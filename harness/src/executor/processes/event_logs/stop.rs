@@ -1,4 +1,4 @@
-//! Stops the daemons at the end of a run, so that they flush their logs.
+//! Stops the daemons at the end of a run, so that they flush their logs. The demand may stop the senders earlier.
 //!
 //! Teardown calls `stop_programs` before it kills the nodes. The conductor is finished by then, so this file waits for
 //! the machines' responses itself, and the last lines go only to `log_collector`.
@@ -6,14 +6,36 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+
 use super::super::ProcessExecutor;
 use super::super::events::ControllerEvent;
+use crate::systems::daemons::Extent;
 use crate::testbed::machines::control::{END_OF_RUN, Request, Response};
 
 /// A machine gives its daemons 10 s after SIGTERM, and then responds.
 const STOP_LIMIT: Duration = Duration::from_secs(12);
 
 impl ProcessExecutor<'_> {
+    /// Sends SIGTERM to the daemons of these nodes. As at the end of a run, their errors no longer count.
+    pub(in super::super) fn stop_senders(&mut self, nodes: &[usize]) {
+        for &node in nodes {
+            self.read_logs(node, Extent::Lines);
+            let handle = &mut self.node_handles[node];
+            handle.is_terminating = true;
+            handle.is_dying = true;
+            handle.request(&Request::Terminate { fault: END_OF_RUN });
+        }
+    }
+
+    /// Kills the daemons of a sender that has ignored SIGTERM.
+    pub(in super::super) fn kill_sender(&self, node: usize) {
+        for daemon in self.logging_daemons(node) {
+            let daemon = daemon.process.name.clone();
+            self.node_handles[node].request(&Request::Signal { daemon, signal: Signal::SIGKILL as i32 });
+        }
+    }
+
     /// At the end of the run, sends SIGTERM to the nodes that log events, and reads what they flush.
     pub(in super::super) async fn stop_programs(&mut self) {
         if self.log_collector.events.is_none() {
