@@ -11,7 +11,17 @@ import socket
 import sys
 import time
 
-from common import FLAW, NAME, PORT, SETTINGS, Log, count_life, read_journal, record, start_slowly
+from common import (
+    FLAW,
+    NAME,
+    PORT,
+    SETTINGS,
+    Log,
+    count_life,
+    read_journal,
+    record,
+    start_slowly,
+)
 
 INTERVAL_S = 0.1
 SILENCE_S = 0.6
