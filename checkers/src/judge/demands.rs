@@ -4,7 +4,8 @@
 //! - [`overdue`]: messages that were owed in the period, even if a later restart has delivered them, unless [`progress`]
 //!   shows that they only waited for their turn;
 //! - [`deafness`]: running subscribers that got no fresh message;
-//! - [`senders`]: senders that sent no fresh message, so that the run has not shown that messages arrive.
+//! - [`senders`]: senders and groups without a fresh message, so that the run has not shown that messages arrive;
+//! - [`freed`]: messages that only arrived because the run stopped a program.
 //!
 //! [`durability`] finds another run that has shown too little: one whose queue was empty whenever its server crashed.
 //!
@@ -12,6 +13,7 @@
 
 mod deafness;
 mod durability;
+mod freed;
 mod overdue;
 mod progress;
 mod senders;
@@ -61,6 +63,8 @@ struct Traffic<'a> {
     messaging: &'a Messaging,
     /// The messages that count as broadcast.
     sent: Vec<SentMessage<'a>>,
+    /// The sends that failed, each with its group and the time of its last attempt, in ns.
+    failed: Vec<(Option<&'a str>, u64)>,
     /// By message id: the first line that shows that the system has it.
     owed_from: Vec<Option<Moment>>,
     /// By receiver and message id: the line of the first delivery.
@@ -103,7 +107,10 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
     let Some(traffic) = Traffic::new(end, recording) else { return findings };
 
     for property in properties {
-        let mut period_findings = PeriodFindings::new(senders::describe_silent(&traffic));
+        let unknown = senders::describe_failing_group(&traffic)
+            .or_else(|| senders::describe_silent(&traffic))
+            .or_else(|| freed::describe(&traffic, property));
+        let mut period_findings = PeriodFindings::new(unknown);
         for period in traffic.periods() {
             // The ordinary checkers cover the other properties in the final period.
             if property == FIFO_ORDER {
@@ -202,16 +209,19 @@ impl<'a> Traffic<'a> {
 
         let group_of = recording.map(Recording::groups_of_messages);
         let owed_from = ledger.owed_from();
+        let group = |id: Id| group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
+        let failures = ledger.messages.iter().filter(|(id, _)| ledger.logs.sends.has_failed(*id));
+        let failed = Vec::from_iter(failures.filter_map(|(id, _)| Some((group(id), owed_from[id.at()]?.time))));
+
         let mut sent = Vec::new();
         for (id, sender, time_ns) in ledger.timed_sends(&owed_from) {
             let later_crash = crashes.get(&sender).and_then(|times| times.iter().copied().find(|ns| *ns >= time_ns));
             // A message that may never have left its sender is owed only until that sender's next crash. If it was
             // first seen after the crash, it is never owed.
             let obligation_end_ns = if ledger.may_be_unsent(id) { later_crash.unwrap_or(0) } else { u64::MAX };
-            let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
-            sent.push(SentMessage { id, sender, group, time_ns, obligation_end_ns });
+            sent.push(SentMessage { id, sender, group: group(id), time_ns, obligation_end_ns });
         }
-        Some(Self { end, monitor, messaging, sent, owed_from, deliveries, first_deliveries_ns })
+        Some(Self { end, monitor, messaging, sent, failed, owed_from, deliveries, first_deliveries_ns })
     }
 
     /// The periods that can be judged. If members change or deliveries are compared by index, only the final one can.
@@ -250,7 +260,7 @@ impl<'a> Traffic<'a> {
         since_ns.max(period.settled_ns).saturating_add(self.monitor.settle_ns) <= period.times.end
     }
 
-    /// The messages that were waiting for their turn when a period before the heal ended. They are still owed later.
+    /// The backlogs at the end of a period before the heal. Their messages are still owed later.
     /// In the final period, such messages leave the result unknown instead, as [`Absence::Queued`].
     fn postponed(&self, period: &Period) -> Queued {
         if period.is_final() {

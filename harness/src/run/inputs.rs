@@ -136,8 +136,8 @@ pub enum Input {
     LastError { node: usize, error: Option<String> },
     /// The log of a node shows that it no longer leads. The line enters the history after the run.
     SteppedDown(usize),
-    /// The log of a node has its first subscription or delivery.
-    Receiving(usize),
+    /// The log of a node has its first subscription, or its first delivery.
+    Receiving { node: usize, has_delivered: bool },
     /// A process has written a line through the Antithesis SDK, such as an assertion.
     SdkLine { node: usize, process: String, line: Vec<u8> },
     /// The failed calls of this node have left none of its files incomplete.
@@ -258,7 +258,7 @@ impl Input {
                 | Self::ExitCause { .. }
                 | Self::LastError { .. }
                 | Self::SteppedDown(_)
-                | Self::Receiving(_)
+                | Self::Receiving { .. }
                 | Self::DaemonTerminated { .. }
                 | Self::TestFiles { .. }
                 | Self::Traffic(_)

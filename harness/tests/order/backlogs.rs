@@ -176,11 +176,10 @@ fn one_late_job_is_no_backlog() {
 }
 
 #[apply(trial!)]
-fn a_backlog_hides_no_loss_that_the_workers_passed_before_the_last_half_of_settle() {
-    // In the last second, the workers handle the jobs from about 23 on.
+fn a_job_that_busy_workers_have_passed_may_be_at_the_back_of_the_queue() {
     for has_groups in [false, true] {
-        assert_says(&Queue { lost: Some(20), has_groups, ..FALLS_BEHIND }.check(1), "violated once");
-        Queue { lost: Some(26), has_groups, ..FALLS_BEHIND }.check(3);
+        Queue { lost: Some(20), has_groups, ..FALLS_BEHIND }.check(3);
+        assert_says(&Queue { lost: Some(20), has_groups, ..KEEPS_UP }.check(1), "violated once");
     }
 }
 

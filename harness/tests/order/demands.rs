@@ -169,6 +169,23 @@ const ROWS: &[Row] = &[
         text: "server = true",
         ..DRAINED
     },
+    Row { name: "a subscriber ends with its publisher", publisher: ("says-goodbye", OUTCOMES), ..DRAINED },
+    Row {
+        name: "SIGTERM frees a job",
+        subscriber: ("hoards", FLUSHED),
+        code: 3,
+        text: "when it was stopped",
+        ..DRAINED
+    },
+    Row {
+        name: "failing sends have not settled",
+        promises: "settled = true\npromises.logs = ['validity']",
+        publisher: ("refused", OUTCOMES),
+        subscriber: ("lags", FLUSHED),
+        kills: &[("pub1", 1_500)],
+        text: "every send failed after the heal",
+        ..DOUBT
+    },
     // Stretches without faults.
     Row {
         name: "a restart cures a node that was deaf for long",
@@ -377,6 +394,28 @@ fn a_subscriber_may_miss_the_only_message_of_a_topic_only_if_it_has_reconnected(
             ),
         );
         temblor.run_in_time("run my.toml --nemesis none --time-limit 0.3 --settle 3", code);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_topic_that_refuses_every_send_is_in_doubt_while_another_works() {
+    for (refuses, code) in [("[ $n -gt 3 ]", 3), ("[ $((n % 3)) = 0 ]", 0)] {
+        let temblor = Temblor::new();
+        let works = "works() { echo confirmed $1; echo got $1 on $2; }";
+        let round = format!(
+            "echo sent a$n on news; works a$n news; echo sent b$n on orders; {refuses} && echo gave up b$n || works b$n orders"
+        );
+        temblor.write("app.sh", format!("{works}; for n in $(seq 999); do {round}; sleep 0.1; done"));
+        describe(
+            &temblor,
+            &format!(
+                "nodes = 1\n{DURABLE}\n[[process]]\nname = 'app'\ncommand = ['sh', '{{here}}/app.sh']\n{FLUSHED}\n\
+                 broadcast = ['sent <id> on <group>']\ndeliver = ['got <id> on <group>']\n{OUTCOMES}"
+            ),
+        );
+        let ended = temblor.run_in_time("run my.toml --nemesis none --time-limit 1", code);
+        assert_says(&ended, if code == 0 { PLAIN_OK } else { "every send to group \"orders\" failed" });
     }
 }
 

@@ -68,9 +68,18 @@ fn a_job_is_lost_once_the_workers_have_been_idle_for_twice_settle() {
     let loses_one = Run { handled: |sent| (sent != 500).then_some(sent + 10), ..DRAINED };
     Run { drain: Some(3_950), ..loses_one }.check(1);
     assert_says(&Run { drain: Some(3_850), ..loses_one }.check(3), "still working through a backlog");
+}
 
-    let comes_last = Run { handled: |sent| Some(if sent == 500 { 9_000 } else { sent + 10 }), ..DRAINED };
-    comes_last.check(0);
+#[apply(trial!)]
+fn a_job_that_only_comes_after_the_stop_needs_a_backlog() {
+    let freed = Run { handled: |sent| Some(if sent == 500 { 5_600 } else { sent + 10 }), ..DRAINED };
+    assert_says(&freed.check(3), "once its sender was stopped");
+
+    // Two workers can hold two fresh jobs, but not three.
+    Run { handled: |sent| Some(if sent == 500 || sent >= 5_200 { 5_600 } else { sent + 10 }), ..DRAINED }.check(3);
+    Run { handled: |sent| Some(if sent == 500 || sent >= 5_100 { 5_600 } else { sent + 10 }), ..DRAINED }.check(0);
+    // The workers are still taking old jobs.
+    Run { handled: |sent| Some(if sent <= 500 { 5_100 + sent } else { sent + 10 }), ..DRAINED }.check(0);
 }
 
 #[apply(trial!)]
@@ -90,7 +99,7 @@ fn a_late_job_waited_for_its_turn_unless_only_a_restart_can_have_freed_it() {
     let long = Run { heal: 7_000, restart: Some(6_000), ..DRAINED };
 
     // Job 500 comes after the stop, after the restart, or without any fault.
-    Run { handled: |sent| Some(if sent == 500 { 11_600 } else { sent + 10 }), ..long }.check(0);
+    Run { handled: |sent| Some(if sent == 500 || sent >= 11_000 { 11_600 } else { sent + 10 }), ..long }.check(0);
     let after_restart = Run { handled: |sent| Some(if sent == 500 { 7_500 } else { sent + 10 }), ..long };
     assert_says(&after_restart.check(3), "came after a later fault");
     Run { restart: None, ..after_restart }.check(0);

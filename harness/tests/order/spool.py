@@ -15,11 +15,19 @@ with Path("lives").open("a") as lives:
     life = lives.tell()
 
 
+def say_goodbye(*_):
+    with spool.open("a") as queue:
+        print("goodbye", file=queue)
+    sys.exit()
+
+
 def publish():
     if life == 2 and story == "blocked-once":
         return
     if story == "drops-and-stays":
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    if story == "says-goodbye":
+        signal.signal(signal.SIGTERM, say_goodbye)
     for count in range(1, 6) if story == "finishes" else itertools.count(1):
         message = f"{life}-{count}"
         print("sent", message)
@@ -73,13 +81,18 @@ def subscribe():
     if life == 1 and story == "timer-prefetches":
         time.sleep(1.5)
 
+    if story == "hoards":
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("got 1-3")))
+
     while True:
         for message in spool.read_text().split("\n")[acknowledged.stat().st_size : -1]:
             if life == 1 and story == "tires" and time.time() > began + 3:
                 return
+            if message == "goodbye":
+                sys.exit()
             # These two have the message in hand until they are killed.
             is_in_hand = message == "1-3" and story in ("sleeps", "computes")
-            if not is_in_hand and (story, message) != ("batches", "1-3"):
+            if not is_in_hand and (story, message) not in (("batches", "1-3"), ("hoards", "1-3")):
                 print("got", message)
             with acknowledged.open("a") as marks:
                 marks.write(".")

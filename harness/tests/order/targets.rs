@@ -24,17 +24,17 @@ fn first_index(temblor: &Temblor, f: &str) -> u64 {
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn generated_faults_wait_for_a_slow_starter_but_stored_ones_do_not() {
-    let messages = "broadcast = ['sent <id>']\ndeliver = ['got <id>']";
-    for (promise, patterns, lines, f) in [
-        ("no-creation", messages, "echo sent $n; echo got $n", "deliver"),
-        ("eventual-leadership", "leader = ['won <term>']", "echo won $n", "leader"),
+    let messages = "broadcast = ['sent <id>']\ndeliver = ['got <id>']\nsubscribed = ['subscribed']";
+    for (keys, promise, patterns, lines, f) in [
+        ("subscriptions = 'from-now'", "no-creation", messages, "echo sent $n; echo got $n", "deliver"),
+        ("", "eventual-leadership", "leader = ['won <term>']", "echo won $n", "leader"),
     ] {
         let temblor = Temblor::new();
-        temblor.write("app.sh", format!("sleep 3; for n in $(seq 999); do {lines}; sleep 0.2; done"));
+        temblor.write("app.sh", format!("echo subscribed; sleep 3; for n in $(seq 999); do {lines}; sleep 0.2; done"));
         describe(
             &temblor,
             &format!(
-                "nodes = 1\npromises.logs = ['{promise}']\n[[process]]\nname = 'app'\n\
+                "nodes = 1\n{keys}\npromises.logs = ['{promise}']\n[[process]]\nname = 'app'\n\
                  command = ['sh', '{{here}}/app.sh']\nflushed = true\n{patterns}"
             ),
         );
@@ -74,7 +74,7 @@ fn the_workers_are_paused_before_the_first_crash_of_their_server() {
         let drawn = temblor.run(&format!("plan my.toml --nemesis kill:server --time-limit 10 --seed {seed}")).expect(0);
         let plan: Value = serde_json::from_str(&drawn.out).unwrap();
         let faults = plan["faults"].as_array().unwrap();
-        let at_us = |fault: &Value| fault["when"]["at_us"].as_u64().unwrap();
+        let at_us = |fault: &Value| fault["when"]["at_us"].as_u64().unwrap_or(0);
 
         let kills_us = Vec::from_iter(faults.iter().filter(|fault| fault["fault"].get("kill").is_some()).map(at_us));
         for worker in ["worker1", "worker2"] {

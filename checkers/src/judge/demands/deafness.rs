@@ -55,9 +55,7 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, period_findings: &mut 
             }
 
             // A subscriber that is working through a backlog is not deaf.
-            if let Some(fresh) = sent.iter().find(|message| message.time_ns >= period.settled_ns)
-                && ledger.consumers.peers(node).any(|peer| postponed.contains(peer, fresh.id))
-            {
+            if postponed.has_backlog(node) && sent.iter().any(|message| message.time_ns >= period.settled_ns) {
                 period_findings.add_backlog(|| traffic.end.name(node).to_owned(), period);
                 continue;
             }

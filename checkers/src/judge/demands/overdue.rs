@@ -32,8 +32,7 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, period
             let is_overdue = has_started && traffic.is_overdue(since_ns, period);
             let has_had_settle = since_ns.saturating_add(traffic.monitor.settle_ns) <= period.times.end;
             let delay = nodes.iter().filter_map(|node| progress.delay(traffic, *node, message)).min();
-            let is_queued =
-                delay == Some(Delay::Backlog) || nodes.iter().any(|node| postponed.contains(*node, message.id));
+            let is_queued = delay == Some(Delay::Backlog) || nodes.iter().any(|node| postponed.has_backlog(*node));
             if is_overdue && is_queued {
                 period_findings.add_backlog(|| names(traffic, &nodes), period);
             } else if is_overdue && delay == Some(Delay::Unclear) {

@@ -3,7 +3,8 @@
 //! The demand needs fresh messages to show that the system works again. They come from the nodes themselves, or from
 //! the user's `probe` command.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::{Period, Traffic};
 use crate::ledger::logs::BROADCAST;
@@ -12,6 +13,7 @@ use crate::ledger::logs::monitor::Demand;
 use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
 use crate::property::listed;
+use crate::text::quoted;
 
 /// The outcome of a sender's last send.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,29 @@ enum LastSend {
     Failed,
     /// The log shows no outcomes, or no send.
     Unknown,
+}
+
+/// Names a group that accepted sends before the heal, and none since, although they were tried both before and during
+/// the demand.
+pub(super) fn describe_failing_group(traffic: &Traffic<'_>) -> Option<String> {
+    let heal_ns = traffic.monitor.heal_ns;
+    let demand_ns = traffic.monitor.demand?.began.time;
+    let failed_during = |times: Range<u64>| {
+        BTreeSet::from_iter(
+            traffic.failed.iter().filter(|(_, time_ns)| times.contains(time_ns)).map(|(group, _)| *group),
+        )
+    };
+    let (before, during) = (failed_during(heal_ns..demand_ns), failed_during(demand_ns..u64::MAX));
+
+    let mut last_successes_ns: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+    for message in &traffic.sent {
+        let last_ns = last_successes_ns.entry(message.group).or_default();
+        *last_ns = message.time_ns.max(*last_ns);
+    }
+    let mut failing = before.intersection(&during);
+    let group = failing.find(|group| last_successes_ns.get(*group).is_some_and(|last_ns| *last_ns < heal_ns))?;
+    let group = group.map_or(String::new(), |group| format!(" to group {}", quoted(group)));
+    Some(format!("every send{group} failed after the heal (if the system needs more time, raise `model.settle`)"))
 }
 
 /// Names the senders that fell silent, and may be stuck.

@@ -78,7 +78,7 @@ impl Ledger {
         }
 
         match self.absence_in_log(node, id, logs.is_due(id)) {
-            Absence::Proven if logs.queued.contains(node, id) => Absence::Queued,
+            Absence::Proven if logs.queued.has_backlog(node) => Absence::Queued,
             Absence::Proven if logs.queued.may_be_in_sender(id) => Absence::InStoppedSender,
             absence => absence,
         }

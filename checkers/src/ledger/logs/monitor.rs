@@ -49,6 +49,8 @@ pub(crate) struct Demand {
     pub began: Moment,
     /// `None` while the demand lasts. The run then checks its history so far, to learn what is still owed.
     pub ended: Option<Moment>,
+    /// Whether the demand has ended while something was still owed.
+    pub is_unmet: bool,
 }
 
 /// The clients that got SIGTERM during the demand, after which nobody sends any more.
@@ -72,9 +74,12 @@ impl LogMonitor {
                 self.stopped_senders.get_or_insert(StoppedSenders { at: Moment::of(op), nodes });
             }
             (DEMAND, _) if value["ended"] != true => {
-                self.demand = Some(Demand { began: Moment::of(op), ended: None });
+                self.demand = Some(Demand { began: Moment::of(op), ended: None, is_unmet: false });
             }
-            (DEMAND, Some(demand)) => demand.ended = Some(Moment::of(op)),
+            (DEMAND, Some(demand)) => {
+                demand.ended = Some(Moment::of(op));
+                demand.is_unmet = value["met"] == false;
+            }
             (FAULT_FREE, _) => {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
                 self.fault_free_periods.push((op.time.saturating_sub(during_ns), Moment::of(op)));

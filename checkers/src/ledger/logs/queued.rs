@@ -7,8 +7,7 @@
 //! - it delivered new messages both recently and in the half before, so it is not stuck, and
 //! - most of the recent ones had waited for longer than that half, so they are no stragglers.
 //!
-//! A message is then queued at each node that recently delivered an older one, and had not passed it before, by
-//! delivering a later message of the same sender. Such a message may be due, but nothing shows that it is lost.
+//! Any message that it lacks may then still come, since a retry goes to the back of the queue.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +25,8 @@ const DRAIN_SETTLES_MAX: u64 = 10;
 /// The messages that may still have been waiting somewhere.
 #[derive(Default)]
 pub(crate) struct Queued {
-    /// By node: the messages that wait for it.
-    by_node: BTreeMap<Node, Bits>,
+    /// The nodes that have a backlog.
+    busy_nodes: Bits,
     /// The messages that may have stayed in a stopped sender. One with an outbox passes them on by itself.
     in_senders: Bits,
 }
@@ -35,7 +34,6 @@ pub(crate) struct Queued {
 /// The first delivery of a message by a receiver, or by any member of its consumer group.
 struct Delivery {
     id: Id,
-    node: Node,
     sender: Node,
     sent_ns: u64,
     time_ns: u64,
@@ -45,16 +43,13 @@ impl Queued {
     /// The messages that may be waiting when a run ends at `end_ns`, some time after it has stopped the senders.
     pub(crate) fn after_drain(end_ns: u64, stopped: &StoppedSenders, monitor: &LogMonitor, ledger: &Ledger) -> Self {
         let owed_from = ledger.owed_from();
-        let mut all = Bits::default();
-        ledger.messages.iter().for_each(|(id, _)| _ = all.insert(id.at()));
-
         let mut queued = Self::default();
         // By sender: the highest id that was delivered, and the time of the latest delivery.
         let mut reached: BTreeMap<Node, (usize, u64)> = BTreeMap::new();
         for receiver in receivers(ledger) {
             let deliveries = first_deliveries(receiver, u64::MAX, ledger, &owed_from);
             if deliveries.last().is_some_and(|last| end_ns < monitor.idle_from_ns(last.time_ns)) {
-                queued.by_node.extend(ledger.consumers.peers(receiver).map(|node| (node, all.clone())));
+                queued.add_backlog(receiver, ledger);
             }
             for delivery in deliveries {
                 let (id, time_ns) = reached.entry(delivery.sender).or_default();
@@ -88,24 +83,21 @@ impl Queued {
             let deliveries = first_deliveries(receiver, time_ns, ledger, owed_from);
             let (earlier, recent) =
                 deliveries.split_at(deliveries.partition_point(|one| one.time_ns <= recent_from_ns));
-            let late = Vec::from_iter(recent.iter().filter(|one| one.time_ns.saturating_sub(one.sent_ns) > half_ns));
+            let late = recent.iter().filter(|one| one.time_ns.saturating_sub(one.sent_ns) > half_ns).count();
             let is_steady = earlier.last().is_some_and(|last| recent_from_ns - last.time_ns <= half_ns);
-            if !is_steady || 2 * late.len() <= recent.len() {
-                continue;
-            }
-
-            // Each worker has its own position, because it may have prefetched jobs.
-            for node in ledger.consumers.peers(receiver) {
-                if let Some(oldest_ns) = late.iter().filter(|one| one.node == node).map(|one| one.sent_ns).min() {
-                    queued.by_node.insert(node, not_yet_passed(node, oldest_ns, earlier, ledger, owed_from));
-                }
+            if is_steady && 2 * late > recent.len() {
+                queued.add_backlog(receiver, ledger);
             }
         }
         queued
     }
 
-    pub(crate) fn contains(&self, node: Node, id: Id) -> bool {
-        self.by_node.get(&node).is_some_and(|queued| queued.contains(id.at()))
+    fn add_backlog(&mut self, receiver: Node, ledger: &Ledger) {
+        ledger.consumers.peers(receiver).for_each(|node| _ = self.busy_nodes.insert(node.at()));
+    }
+
+    pub(crate) fn has_backlog(&self, node: Node) -> bool {
+        self.busy_nodes.contains(node.at())
     }
 
     pub(crate) fn may_be_in_sender(&self, id: Id) -> bool {
@@ -114,8 +106,7 @@ impl Queued {
 
     /// The same for one group. `ids` maps the group's message ids to those of the whole history.
     pub(crate) fn of_messages(&self, ids: &[Option<Id>]) -> Self {
-        let by_node = self.by_node.iter().map(|(node, queued)| (*node, super::in_group(queued, ids))).collect();
-        Self { by_node, in_senders: super::in_group(&self.in_senders, ids) }
+        Self { busy_nodes: self.busy_nodes.clone(), in_senders: super::in_group(&self.in_senders, ids) }
     }
 }
 
@@ -147,44 +138,20 @@ fn first_deliveries(receiver: Node, until_ns: u64, ledger: &Ledger, owed_from: &
     for node in ledger.consumers.peers(receiver) {
         for event in ledger.logs.events.of_node(node).iter().filter(|event| event.at.time <= until_ns) {
             if let EventKind::Deliver(id) = event.kind {
-                all.push((event.at.time, node, id));
+                all.push((event.at.time, id));
             }
         }
     }
-    all.sort_by_key(|(time_ns, ..)| *time_ns);
+    all.sort_by_key(|(time_ns, _)| *time_ns);
 
     let mut seen = Bits::default();
     let mut deliveries = Vec::new();
-    for (time_ns, node, id) in all {
+    for (time_ns, id) in all {
         if seen.insert(id.at())
             && let Some(sent) = owed_from[id.at()]
         {
-            deliveries.push(Delivery { id, node, sender: ledger.messages.get(id).sender, sent_ns: sent.time, time_ns });
+            deliveries.push(Delivery { id, sender: ledger.messages.get(id).sender, sent_ns: sent.time, time_ns });
         }
     }
     deliveries
-}
-
-/// The messages from `oldest_ns` on that a node has not passed in these deliveries.
-fn not_yet_passed(
-    node: Node,
-    oldest_ns: u64,
-    deliveries: &[Delivery],
-    ledger: &Ledger,
-    owed_from: &[Option<Moment>],
-) -> Bits {
-    let mut latest_ns_by_sender: BTreeMap<Node, u64> = BTreeMap::new();
-    for delivery in deliveries.iter().filter(|delivery| delivery.node == node) {
-        let latest_ns = latest_ns_by_sender.entry(delivery.sender).or_default();
-        *latest_ns = delivery.sent_ns.max(*latest_ns);
-    }
-
-    let mut messages = Bits::default();
-    for (id, message) in ledger.messages.iter() {
-        let passed_ns = latest_ns_by_sender.get(&message.sender).copied().unwrap_or(0);
-        if owed_from[id.at()].is_some_and(|sent| sent.time >= oldest_ns.max(passed_ns)) {
-            messages.insert(id.at());
-        }
-    }
-    messages
 }

@@ -129,6 +129,10 @@ impl ProcessExecutor<'_> {
             }
             _ => (None, process_status(status)),
         };
+        // A receiver may finish because its senders have.
+        if self.log_collector.are_senders_stopped && status.is_success() {
+            return;
+        }
         self.report(Input::ExitCause { node, daemon });
         self.report(Input::Exited { node, status, why: None });
     }

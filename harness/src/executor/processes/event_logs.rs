@@ -47,8 +47,8 @@ pub(super) struct LogCollector {
     skip_reasons: BTreeMap<PatternKey, String>,
     /// The logs, as `(node, log index)`, that have shown a start line since temblor started their program.
     logs_with_start: BTreeSet<(usize, usize)>,
-    /// The nodes that have subscribed or delivered.
-    receiving: BTreeSet<usize>,
+    /// The nodes that have subscribed or delivered, each with the kind of line.
+    receiving: BTreeSet<(usize, PatternKey)>,
     /// The highest index of a replicated log that each node has logged.
     highest_indexes: BTreeMap<usize, u64>,
     /// For each daemon: whether its lines have arrived one by one or in batches.
@@ -57,6 +57,7 @@ pub(super) struct LogCollector {
     pub probes: Probes,
     /// The name of the single daemon that a fault is killing, by fault id.
     daemons_being_killed: BTreeMap<u32, String>,
+    pub are_senders_stopped: bool,
     /// Whether the run is over, so that the conductor records nothing more.
     pub is_run_over: bool,
 }
@@ -205,8 +206,8 @@ impl ProcessExecutor<'_> {
     /// that advances its node.
     fn report_trigger(&mut self, node: usize, line_match: &LineMatch, quote: u32) {
         let is_receiving = matches!(line_match.key, PatternKey::Subscribed | PatternKey::Deliver);
-        if is_receiving && self.log_collector.receiving.insert(node) {
-            self.report(Input::Receiving(node));
+        if is_receiving && self.log_collector.receiving.insert((node, line_match.key)) {
+            self.report(Input::Receiving { node, has_delivered: line_match.key == PatternKey::Deliver });
         }
 
         let mut advances_node = false;

@@ -132,7 +132,7 @@ impl Conductor<'_> {
             Input::LoggedError { node, error } => self.nodes.handle_logged_error(node, error, &self.run),
             Input::LastError { node, error } => self.nodes.set_last_error(node, error),
             Input::SteppedDown(node) => self.nodes.record_step_down(node),
-            Input::Receiving(node) => _ = self.warm_up.receiving.insert(node),
+            Input::Receiving { node, has_delivered } => self.warm_up.record(node, has_delivered),
             Input::FilesIntact(node) => self.nodes.record_files_intact(node, &self.run, &mut self.out),
 
             Input::Unread { node, requests } => self.nodes[node].unread_requests = requests,

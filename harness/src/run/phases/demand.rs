@@ -48,16 +48,12 @@ impl Demand {
     }
 }
 
-/// The running nodes that log sends, if all of them can be stopped. Otherwise none, since the load would not end.
+/// The nodes that log sends, if the run can end its load by stopping them.
 pub(in crate::run) fn stoppable_senders(run: &Run<'_>, nodes: &Nodes, connections: &Connections) -> Vec<usize> {
-    let mut senders = run.nodes_that_log("broadcast");
+    let senders = run.nodes_that_log("broadcast");
     let has_later_checks = !run.task.plan.operations.is_empty()
         || run.layout.tests.iter().any(|test| !matches!(test.when, When::Before | When::During))
         || !nodes.absent_nodes().is_empty();
-    if has_later_checks || senders.iter().any(|node| !run.layout.role(*node).only_sends || connections.is_called(*node))
-    {
-        return Vec::new();
-    }
-    senders.retain(|node| nodes[*node].is_up());
-    senders
+    let are_clients = senders.iter().all(|node| run.layout.role(*node).only_sends && !connections.is_called(*node));
+    if are_clients && !has_later_checks { senders } else { Vec::new() }
 }

@@ -13,10 +13,16 @@ use crate::systems::daemons::test_commands::When;
 #[derive(Debug, Default)]
 pub(in crate::run) struct WarmUp {
     /// The nodes that have subscribed or delivered.
-    pub receiving: BTreeSet<usize>,
+    receiving: BTreeSet<usize>,
+    has_delivery: bool,
 }
 
 impl WarmUp {
+    pub(in crate::run) fn record(&mut self, node: usize, has_delivered: bool) {
+        self.receiving.insert(node);
+        self.has_delivery |= has_delivered;
+    }
+
     /// What the faults still wait for, such as `sub1 had delivered a message`.
     pub(in crate::run) fn awaited(&self, run: &Run<'_>, nodes: &Nodes) -> Option<String> {
         let plan = run.task.plan;
@@ -36,7 +42,9 @@ impl WarmUp {
             return None;
         }
 
-        if let Some(node) = timely_nodes("deliver", run, nodes).find(|node| !self.is_receiving(*node, run)) {
+        // A sender may be slower to start than the subscribers.
+        let mut receivers = timely_nodes("deliver", run, nodes);
+        if let Some(node) = receivers.find(|node| !self.has_delivery || !self.is_receiving(*node, run)) {
             return Some(format!("{} had delivered a message", run.name(node)));
         }
         let lacks_leader = nodes.leaders.is_empty() && timely_nodes("leader", run, nodes).next().is_some();

@@ -19,6 +19,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 impl ProcessExecutor<'_> {
     /// Sends SIGTERM to the daemons of these nodes. As at the end of a run, their errors no longer count.
     pub(in super::super) fn stop_senders(&mut self, nodes: &[usize]) {
+        self.log_collector.are_senders_stopped = true;
         for &node in nodes {
             self.read_logs(node, Extent::Lines);
             let handle = &mut self.node_handles[node];
