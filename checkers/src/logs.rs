@@ -55,6 +55,8 @@ pub struct Owed {
     pub until_ns: u64,
     /// Whether a promised delivery is missing.
     pub lacks_delivery: bool,
+    /// Whether that may be due to a backlog: a message has had its time, and no log shows its delivery.
+    pub may_have_backlog: bool,
     /// Whether a promise about leaders is unmet.
     pub lacks_leader: bool,
 }

@@ -152,13 +152,15 @@ pub(super) fn owed(judged: &[JudgedProperty], end: &HistoryEnd<'_>) -> Option<Ow
 
     if let Some(stopped) = &monitor.stopped_senders {
         let until_ns = if lacks_delivery { monitor.drain_end_ns(stopped, ledger) } else { 0 };
-        return Some(Owed { until_ns, lacks_delivery, lacks_leader });
+        return Some(Owed { until_ns, lacks_delivery, may_have_backlog: false, lacks_leader });
     }
 
     // Wait for the senders' fresh messages, and then give whatever is still missing another `settle`.
     let mut until_ns = 0;
+    let mut may_have_backlog = false;
     if awaits_deliveries && let Some(traffic) = Traffic::new(end, None) {
         until_ns = senders::awaited_until_ns(&traffic, demand);
+        may_have_backlog = lacks_delivery && traffic.lacks_due_message();
     }
     if lacks_leader {
         until_ns = until_ns.max(demand.began.time.saturating_add(monitor.settle_ns));
@@ -167,7 +169,7 @@ pub(super) fn owed(judged: &[JudgedProperty], end: &HistoryEnd<'_>) -> Option<Ow
         let latest_ns = ledger.awaited_until_ns(monitor, demand, &ledger.owed_from());
         until_ns = until_ns.max(latest_ns.saturating_add(monitor.settle_ns));
     }
-    Some(Owed { until_ns, lacks_delivery, lacks_leader })
+    Some(Owed { until_ns, lacks_delivery, may_have_backlog, lacks_leader })
 }
 
 /// The promises that require deliveries, if deliveries are parsed from logs.
@@ -245,6 +247,16 @@ impl<'a> Traffic<'a> {
     fn delivery(&self, node: Node, id: Id) -> Option<Moment> {
         let by_peers = self.end.ledger.consumers.peers(node).filter_map(|peer| self.deliveries.get(&peer)?[id.at()]);
         by_peers.min_by_key(|at| at.index)
+    }
+
+    /// Whether a receiver lacks a message that is due. Under validity alone, any one delivery is enough.
+    fn lacks_due_message(&self) -> bool {
+        let receivers = self.end.correct_receivers();
+        let is_one_enough = delivery_promises(self.end).eq(["validity"]);
+        self.sent.iter().filter(|message| self.end.ledger.logs.is_due(message.id)).any(|message| {
+            let count = receivers.iter().filter(|node| self.delivery(**node, message.id).is_some()).count();
+            count < if is_one_enough { 1 } else { receivers.len() }
+        })
     }
 
     fn is_subscribed(&self, node: Node, message: &SentMessage<'_>) -> bool {

@@ -134,6 +134,7 @@ fn what_happened_is_counted() {
             },
             crashed: 1,
             cut_short: false,
+            left_out: [],
         }"#]]
     .assert_eq(&format!("{:#?}", verdict.counts));
 }

@@ -169,6 +169,7 @@ const ROWS: &[Row] = &[
         text: "server = true",
         ..DRAINED
     },
+    Row { name: "the stop cuts off a publisher's last lines", publisher: ("timer", ON_A_TIMER), ..DRAINED },
     Row { name: "a subscriber ends with its publisher", publisher: ("says-goodbye", OUTCOMES), ..DRAINED },
     Row {
         name: "SIGTERM frees a job",

@@ -72,11 +72,6 @@ def subscribe():
     if life > 1 and story == "slow":
         time.sleep(0.5)
 
-    if story.startswith("timer"):
-        sys.stdout = io.TextIOWrapper(io.BufferedWriter(io.FileIO(1, "w", closefd=False)))
-        signal.signal(signal.SIGALRM, lambda *_: sys.stdout.flush())
-        signal.setitimer(signal.ITIMER_REAL, 0.4, 0.4)
-
     # This one finds a backlog, and takes all of it at once.
     if life == 1 and story == "timer-prefetches":
         time.sleep(1.5)
@@ -111,6 +106,11 @@ def subscribe():
         if story != "busy-then-deaf":
             time.sleep(0.3 if story == "batches" else 0.01)
 
+
+if story.startswith("timer"):
+    sys.stdout = io.TextIOWrapper(io.BufferedWriter(io.FileIO(1, "w", closefd=False)))
+    signal.signal(signal.SIGALRM, lambda *_: sys.stdout.flush())
+    signal.setitimer(signal.ITIMER_REAL, 0.4, 0.4)
 
 Path("/run/up").touch()
 publish() if part == "pub" else subscribe()

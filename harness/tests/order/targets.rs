@@ -76,7 +76,7 @@ fn the_workers_are_paused_before_the_first_crash_of_their_server() {
         let faults = plan["faults"].as_array().unwrap();
         let at_us = |fault: &Value| fault["when"]["at_us"].as_u64().unwrap_or(0);
 
-        let kills_us = Vec::from_iter(faults.iter().filter(|fault| fault["fault"].get("kill").is_some()).map(at_us));
+        let kills_us = Vec::from_iter(faults.iter().filter(|fault| fault["fault"].get("pause").is_none()).map(at_us));
         for worker in ["worker1", "worker2"] {
             let pause = faults.iter().find(|fault| fault["fault"]["pause"]["node"] == worker).unwrap();
             let paused = at_us(pause) + 100_000..at_us(pause) + pause["for_us"].as_u64().unwrap();

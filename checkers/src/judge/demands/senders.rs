@@ -29,7 +29,8 @@ enum LastSend {
 /// the demand.
 pub(super) fn describe_failing_group(traffic: &Traffic<'_>) -> Option<String> {
     let heal_ns = traffic.monitor.heal_ns;
-    let demand_ns = traffic.monitor.demand?.began.time;
+    let demand = traffic.monitor.demand?;
+    let demand_ns = demand.began.time;
     let failed_during = |times: Range<u64>| {
         BTreeSet::from_iter(
             traffic.failed.iter().filter(|(_, time_ns)| times.contains(time_ns)).map(|(group, _)| *group),
@@ -42,7 +43,8 @@ pub(super) fn describe_failing_group(traffic: &Traffic<'_>) -> Option<String> {
         let last_ns = last_successes_ns.entry(message.group).or_default();
         *last_ns = message.time_ns.max(*last_ns);
     }
-    let mut failing = before.intersection(&during);
+    // While the demand lasts, it has to wait for the next attempt.
+    let mut failing = before.iter().filter(|group| during.contains(*group) || demand.ended.is_none());
     let group = failing.find(|group| last_successes_ns.get(*group).is_some_and(|last_ns| *last_ns < heal_ns))?;
     let group = group.map_or(String::new(), |group| format!(" to group {}", quoted(group)));
     Some(format!("every send{group} failed after the heal (if the system needs more time, raise `model.settle`)"))

@@ -102,7 +102,7 @@ impl Conductor<'_> {
             if !nothing_owed && was_host_busy && self.grant_extra_time() {
                 return self.continue_without(&senders, Demand { is_extra_time: true, ..demand });
             }
-        } else if demand.lacks_delivery() && !was_host_busy && !senders.is_empty() {
+        } else if demand.owed.is_some_and(|owed| owed.may_have_backlog) && !was_host_busy && !senders.is_empty() {
             self.out.outbox.push(Command::StopSenders(senders.clone()));
             return self.continue_without(&senders, demand);
         }

@@ -109,9 +109,8 @@ impl EventLogs {
         let mut segments_by_node = self.take_segments(has_leaders);
         // Without broadcast lines, the order between a node's broadcasts and its deliveries is unknown.
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
-        let senders = Vec::from_iter(
-            segments_by_node.iter().zip(&self.nodes).map(|(log, node)| Sender::new(log, naming, node.is_flushed)),
-        );
+        let senders =
+            Vec::from_iter(segments_by_node.iter().zip(&self.nodes).map(|(log, node)| Sender::new(log, naming, node)));
         // Leave validity or agreement unknown if a receiver lacks a message of a sender whose numbers began anew.
         self.compare_reused_numbers(&segments_by_node, &senders);
 

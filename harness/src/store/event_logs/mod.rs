@@ -81,6 +81,10 @@ struct NodeLog {
     logs_acknowledgements: bool,
     /// Whether the node is declared to log each send before it makes it.
     is_flushed: bool,
+    /// How long the node holds a line back at most, if that is declared, in ns.
+    delay_ns: u64,
+    /// When the node got its final SIGTERM, if that was before the end of the run, in ns.
+    stopped_ns: Option<u64>,
 }
 
 /// What a node logged between one start of its program and the next. A kill may lose the lines at its end.
@@ -242,6 +246,8 @@ impl EventLogs {
             is_sparse: false,
             logs_acknowledgements: false,
             is_flushed: false,
+            delay_ns: 0,
+            stopped_ns: None,
         });
     }
 
@@ -277,9 +283,15 @@ impl EventLogs {
 
     /// Records what a node's description says about the lines that a kill may cut off.
     pub(crate) fn set_excuses(&mut self, node: usize, delay_us: Option<u64>, acknowledges_first: Option<bool>) {
+        self.nodes[node].delay_ns = delay_us.unwrap_or(0).saturating_mul(1_000);
         let name = &self.nodes[node].name;
         self.summary.flush_delays_us.extend(delay_us.map(|us| (name.clone(), us)));
         self.summary.acknowledges_first.extend(acknowledges_first.map(|is_so| (name.clone(), is_so)));
+    }
+
+    /// Records that a node's programs get their final SIGTERM, while the run goes on.
+    pub(crate) fn stop(&mut self, node: usize, at: Arrival) {
+        self.nodes[node].stopped_ns = Some(at.ns);
     }
 
     /// Records how many threads were busy at the kill that is about to end a node's current segment.

@@ -11,7 +11,7 @@ use std::ops::Range;
 use temblor_checkers::options::FifoGaps;
 
 use super::texts::Naming;
-use super::{Arrival, Ending, EventKind, LogSegment, OrderPromises, SendStage};
+use super::{Arrival, Ending, EventKind, LogSegment, NodeLog, OrderPromises, SendStage};
 
 /// How long a program that flushes each line may take from a send to its line, in ns.
 const LOGGING_NS: u64 = 500_000_000;
@@ -29,6 +29,8 @@ pub(super) struct Sender {
     pub is_consecutive: bool,
     /// Whether a send failed, was retried or was passed over without an outcome. Such a number may come at any place.
     has_unordered_sends: bool,
+    /// From when on the final SIGTERM may have cut off the line of a send, in ns.
+    unlogged_from_ns: u64,
 }
 
 /// The broadcasts in one segment.
@@ -38,7 +40,6 @@ struct SegmentSummary {
     /// Where lines are missing in the middle. Gaps between the same two numbers count once.
     gaps: Vec<Gap>,
     began: Arrival,
-    ended: Arrival,
     /// Whether broadcasts may be missing at the end.
     ending: Ending,
 }
@@ -57,21 +58,25 @@ struct Gap {
 }
 
 impl Sender {
-    /// Summarizes a node's log. `is_flushed` says that the node logs each send before it makes it.
+    /// Summarizes a node's log.
     pub(super) fn new(
         segments: &[LogSegment],
         Naming { has_numbers, has_broadcasts, .. }: Naming,
-        is_flushed: bool,
+        node: &NodeLog,
     ) -> Self {
+        // A node that is declared to be flushed logs each send before it makes it, so an early stop loses nothing.
+        let ended_ns = segments.last().map_or(0, |last| last.ended.ns);
+        let stopped_ns = node.stopped_ns.filter(|_| !node.is_flushed).unwrap_or(ended_ns);
         let mut sender = Self {
             summaries: Vec::new(),
             epochs: Vec::new(),
             is_rising: has_numbers,
             is_consecutive: has_numbers,
             has_unordered_sends: has_numbers && has_unordered_sends(segments),
+            unlogged_from_ns: stopped_ns.saturating_sub(LOGGING_NS.saturating_add(node.delay_ns)),
         };
         for segment in segments {
-            sender.add_summary(segment, has_broadcasts, is_flushed);
+            sender.add_summary(segment, has_broadcasts, node.is_flushed);
         }
 
         if has_numbers && sender.may_restart_numbers() {
@@ -117,7 +122,7 @@ impl Sender {
         } else {
             segment.ending
         };
-        self.summaries.push(SegmentSummary { numbers, gaps, began: segment.began, ended: segment.ended, ending });
+        self.summaries.push(SegmentSummary { numbers, gaps, began: segment.began, ending });
     }
 
     /// Whether the numbers may begin anew at a restart. That is assumed unless the log shows them going on.
@@ -209,7 +214,7 @@ impl Sender {
         possible.filter(move |at| match self.summaries[*at].ending {
             Ending::Complete => false,
             // A program that flushes each line can only have lost that of a message sent just before its end.
-            Ending::Flushed => delivered.ns + LOGGING_NS > self.summaries[*at].ended.ns,
+            Ending::Flushed => delivered.ns >= self.unlogged_from_ns,
             Ending::Unflushed | Ending::Killed => true,
         })
     }

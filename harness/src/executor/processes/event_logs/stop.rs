@@ -22,6 +22,8 @@ impl ProcessExecutor<'_> {
         self.log_collector.are_senders_stopped = true;
         for &node in nodes {
             self.read_logs(node, Extent::Lines);
+            let at = self.arrival_now();
+            self.log_collector.events.iter_mut().for_each(|events| events.stop(node, at));
             let handle = &mut self.node_handles[node];
             handle.is_terminating = true;
             handle.is_dying = true;
