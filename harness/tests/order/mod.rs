@@ -20,6 +20,7 @@ mod promises;
 mod replicated;
 mod rotations;
 mod sends;
+mod spool;
 mod targets;
 mod templates;
 
@@ -42,7 +43,7 @@ const ROWS: [(&str, i32, [&str; 4]); 6] = [
 const TEXTS: &str = "broadcast = ['broadcast <id>'], deliver = ['deliver <id>'], leader = ['leader <term>']";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let mut trials: Vec<Trial> = replicated::trials().chain(demands::trials()).chain(leases::trials()).collect();
+    let mut trials: Vec<Trial> = replicated::trials().chain(spool::trials()).chain(leases::trials()).collect();
     for way in ["node", "adapter", "log", "script", "files"] {
         let needs =
             if ["node", "files"].contains(&way) { &[Need::PYTHON][..] } else { &[Need::PYTHON, Need::Machines] };
