@@ -80,7 +80,7 @@ fn leader() {
     let process = daemon(&script, "restart = 'always', leader = ['leads <term>'], steps-down = ['resigns'],");
     let keys = "format = 1\nabout = 'a'\nnodes = 2\nmodel.settle = '2s'\npromises.logs = ['one-leader-in-the-end']";
     temblor.write("store.toml", format!("{keys}\n{process}"));
-    temblor.write("use.sh", "sleep 1; echo >/dev/udp/$TEMBLOR_ADDRESS/7000");
+    temblor.write("use.sh", "echo >/dev/udp/$TEMBLOR_ADDRESS/7000; sleep 1");
     assert_says(&temblor.run_in_time("up store.toml --plain -- bash use.sh", 0), "d on n1 exited 1 time");
 }
 

@@ -179,7 +179,7 @@ fn a_lost_buffer_is_no_violation() {
 fn a_killed_daemon_can_not_have_logged_what_it_missed() {
     let mut fault = kill("n2", 1_000, 3_000);
     fault["on"] = json!("node.bus");
-    assert_says(&run_bus("restart=skips", SENDS, &json!({ "faults": [fault] }), "", 1), "but n2 never did");
+    assert_says(&run_bus("restart=skips", SENDS, &json!({ "faults": [fault] }), "", 1), "FAIL fifo-order");
 }
 
 /// Runs one node with a daemon for each of these scripts. The first logs broadcasts, and the second deliveries.

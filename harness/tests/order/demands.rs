@@ -161,9 +161,11 @@ fn a_subscriber_may_miss_the_only_message_of_a_topic_only_if_it_has_reconnected(
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn a_topic_that_refuses_every_send_is_in_doubt_while_another_works() {
-    for (refuses, code) in [("[ $n -gt 3 ]", 3), ("[ $((n % 3)) = 0 ]", 0)] {
+    for (refuses, keys, code) in
+        [("[ $n -gt 3 ]", "", 3), ("[ $n -gt 3 ]", "settled = true", 3), ("[ $((n % 3)) = 0 ]", "", 0)]
+    {
         let temblor = Temblor::new();
-        let works = "works() { echo confirmed $1; echo got $1 on $2; }";
+        let works = "works() { echo got $1 on $2; echo confirmed $1; }";
         let round = format!(
             "echo sent a$n on news; works a$n news; echo sent b$n on orders; {refuses} && echo gave up b$n || works b$n orders"
         );
@@ -171,7 +173,7 @@ fn a_topic_that_refuses_every_send_is_in_doubt_while_another_works() {
         describe(
             &temblor,
             &format!(
-                "nodes = 1\n{DURABLE}\n[[process]]\nname = 'app'\ncommand = ['sh', '{{here}}/app.sh']\n{FLUSHED}\n\
+                "nodes = 1\n{keys}\n{DURABLE}\n[[process]]\nname = 'app'\ncommand = ['sh', '{{here}}/app.sh']\n{FLUSHED}\n\
                  broadcast = ['sent <id> on <group>']\ndeliver = ['got <id> on <group>']\n{OUTCOMES}"
             ),
         );

@@ -7,7 +7,7 @@ use crate::runner::Need;
 /// An adapter that a script leaves alone, beside daemons that lead this term.
 fn with_leaders(term: &str, promises: &str) -> Temblor {
     let temblor = Temblor::new();
-    temblor.write("use.sh", "echo >/dev/udp/$TEMBLOR_ADDRESS/7000");
+    temblor.write("use.sh", "echo >/dev/udp/$TEMBLOR_ADDRESS/7000; sleep 1");
     // A script may end as soon as the nodes are ready, so each adapter waits for its daemon's line.
     let script = "until test -e {data}/up; do sleep 0.02; done; exec \"$0\" adapter silent . -";
     let adapter =

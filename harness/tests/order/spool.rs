@@ -174,15 +174,6 @@ const ROWS: &[Row] = &[
         text: "when it was stopped",
         ..DRAINED
     },
-    Row {
-        name: "failing sends have not settled",
-        promises: "settled = true\npromises.logs = ['validity']",
-        publisher: ("refused", OUTCOMES),
-        subscriber: ("lags", FLUSHED),
-        kills: &[("pub1", 1_500)],
-        text: "every send failed after the heal",
-        ..DOUBT
-    },
     // Stretches without faults.
     Row {
         name: "a restart cures a node that was deaf for long",
