@@ -65,7 +65,7 @@ pub(crate) struct Logs {
     pub lost: LostLines,
     /// The messages that were sent early enough to have arrived by the end; `None` if all were.
     pub due: Option<Bits>,
-    /// The messages that were still waiting for their turn at the end.
+    /// Where messages may still have been waiting at the end.
     pub queued: Queued,
     /// The receivers that lack so many messages which are not due that these can't all be in flight.
     pub backlogs: Backlogs,

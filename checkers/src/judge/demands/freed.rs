@@ -13,27 +13,29 @@ pub(super) fn describe(traffic: &Traffic<'_>, property: &str) -> Option<String> 
     let ledger = end.ledger;
     let demand = traffic.monitor.demand?;
     let receivers = end.correct_receivers();
-    let has_timely_log = |node: &Node| !ledger.consumers.peers(*node).any(|peer| ledger.is_buffered(peer));
 
-    // Validity needs only one delivery.
-    let came_after = |node: Node, message: &SentMessage<'_>, at: Moment| {
-        let is_later = |delivery: Moment| delivery.index > at.index;
-        let mut others = receivers.iter().filter_map(|other| traffic.delivery(*other, message.id));
-        traffic.delivery(node, message.id).is_some_and(is_later) && (property != "validity" || others.all(is_later))
-    };
-
-    for node in receivers.iter().copied().filter(has_timely_log) {
+    for &node in &receivers {
+        if ledger.consumers.peers(node).any(|peer| ledger.is_buffered(peer)) {
+            continue;
+        }
         let name = end.name(node);
-        let mut due = traffic.sent.iter().filter(|message| ledger.logs.is_due(message.id));
-        if let Some(ended) = demand.ended.filter(|_| demand.is_unmet)
-            && let Some(message) = due.find(|message| came_after(node, message, ended))
+        // Validity needs only one delivery.
+        let obliged = if property == "validity" { &receivers[..] } else { &[node] };
+        let mut delivered = traffic.sent.iter().filter(|message| traffic.delivery(node, message.id).is_some());
+
+        if demand.is_unmet
+            && let Some(ended) = demand.ended
+            && let Some(message) = delivered
+                .clone()
+                .find(|message| ledger.logs.is_due(message.id) && was_missing_at(ended, message, obliged, traffic))
         {
             return Some(format!("{name} only delivered {} when it was stopped at the end", end.message(message.id)));
         }
 
-        let mut old = traffic.sent.iter().filter(|message| message.time_ns < demand.began.time);
         if let Some(stopped) = &traffic.monitor.stopped_senders
-            && let Some(message) = old.find(|message| came_after(node, message, stopped.at))
+            && let Some(message) = delivered.find(|message| {
+                message.time_ns < demand.began.time && was_missing_at(stopped.at, message, obliged, traffic)
+            })
             && !had_backlog(traffic, node, demand.began.time, stopped.at.time)
         {
             let why = "though it had no backlog (if messages may be delayed for so long, raise `model.settle`)";
@@ -41,6 +43,11 @@ pub(super) fn describe(traffic: &Traffic<'_>, property: &str) -> Option<String> 
         }
     }
     None
+}
+
+/// Whether none of these nodes had delivered a message by a line.
+fn was_missing_at(at: Moment, message: &SentMessage<'_>, nodes: &[Node], traffic: &Traffic<'_>) -> bool {
+    nodes.iter().filter_map(|node| traffic.delivery(*node, message.id)).all(|delivery| delivery.index > at.index)
 }
 
 /// Whether a receiver was behind when the senders were stopped: it was still working off the messages from before the

@@ -58,9 +58,11 @@ impl<'a> Progress<'a> {
     /// Why a node delivered a message only after the period. `None` if it was idle, if it never did, or if the sender
     /// is a peer, whose messages go through no queue.
     pub(super) fn delay(&self, traffic: &Traffic<'a>, node: Node, message: &SentMessage<'a>) -> Option<Delay> {
+        if traffic.end.ledger.is_receiver(message.sender) {
+            return None;
+        }
         let overloaded_groups = self.overloaded_groups.get(&node)?;
-        let delivery =
-            traffic.delivery(node, message.id).filter(|_| !traffic.end.ledger.is_receiver(message.sender))?;
+        let delivery = traffic.delivery(node, message.id)?;
 
         let has_awaited_stop =
             traffic.monitor.stopped_senders.as_ref().is_some_and(|stop| stop.at.time < delivery.time);
